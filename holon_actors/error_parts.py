@@ -122,6 +122,8 @@ def _own_traceback(error: BaseException) -> str:
 def _reduction(error: BaseException, form: _Form, notes: Any, links: Any) -> _Reduction:
     cls = type(error)
     reduce = copyreg.dispatch_table.get(cls)
+    if getattr(reduce, "__module__", None) == "tblib.pickling_support":
+        reduce = None  # Dask sets it for all exceptions; it loses what built-in ones were made of
     if form == "parts":
         return _made, (cls, error.args), (error.__dict__, error.args, notes, links), *_RESTORE
     found = error.__reduce_ex__(pickle.HIGHEST_PROTOCOL) if reduce is None else reduce(error)

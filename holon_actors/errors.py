@@ -47,6 +47,15 @@ class MissingExtra(HolonError, ImportError):
         self.feature = feature
 
 
+class ResultNotJson(HolonError, TypeError):
+    """A flow's result has no JSON form: return plain data, or convert it in the flow."""
+
+    def __init__(self, path: str, reason: str) -> None:
+        super().__init__(f"the result is not JSON at {path}: {reason}")
+        self.path = path
+        self.reason = reason
+
+
 class RaftError(HolonError):
     """Base class of the errors of Raft groups, and of `OutcomeUnknown`."""
 

@@ -220,3 +220,15 @@ def test_a_way_to_pickle_that_the_program_has_registered_is_used() -> None:
 def test_what_is_no_exception_is_refused() -> None:
     with pytest.raises(TypeError, match="no exception"):
         unpack_error((pickle.dumps("boo"),))
+
+
+def test_an_error_is_whole_in_a_program_that_has_loaded_dask() -> None:
+    support = pytest.importorskip("tblib.pickling_support")
+    table = dict(copyreg.dispatch_table)
+    try:
+        support.install()
+        found = across(SystemExit(3))
+    finally:
+        copyreg.dispatch_table.clear()
+        copyreg.dispatch_table.update(table)
+    assert (found.code, found.args) == (3, (3,))

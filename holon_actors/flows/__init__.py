@@ -69,6 +69,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         compose as compose,
         pipe as pipe,
     )
+    from holon_actors.flows.combinators.sharing import rate_limit as rate_limit
     from holon_actors.flows.combinators.timing import (
         timeout as timeout,
     )

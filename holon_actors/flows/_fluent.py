@@ -112,6 +112,10 @@ class Fluent:
         memoized: Self = _combinators().memoize(self, **options)
         return memoized
 
+    def rate_limit(self, rate: str, **options: Any) -> Any:
+        """Limit how often this flow starts. See `flows.rate_limit`."""
+        return _combinators().rate_limit(self, rate, **options)
+
     def timeout(self, seconds: float) -> Self:
         """Fail if this flow takes longer than `seconds`. See `flows.timeout`."""
         limited: Self = _combinators().timeout(self, seconds)

@@ -12,7 +12,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from asyncio import Timeout
 
 
 class FlowClock(Protocol):
@@ -48,6 +51,11 @@ class SystemClock:
 
 
 _ambient: ContextVar[FlowClock] = ContextVar("holon_flow_clock", default=SystemClock())  # noqa: B039
+
+
+# The time limits around the running code, outermost first. None, unless a debugger wants to know
+# them, to stop them while the flow is paused.
+time_limits: ContextVar[tuple[Timeout, ...] | None] = ContextVar("holon_time_limits", default=None)
 
 
 def current_clock() -> FlowClock:

@@ -11,16 +11,16 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._adapters import adapter_of
-from holon_actors.flows._compact_dates import NO_SCHEMAS
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows._hints import hints_of
-from holon_actors.flows._json_fitting import MISFIT, Fitting, Path
-from holon_actors.flows._json_records import ANY, RECORDS
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
-from holon_actors.flows.json_values import without_marks
 from holon_actors.flows.shape import entry_of
+from holon_actors.typed_values.adapters import adapter_of
+from holon_actors.typed_values.compact_dates import NO_SCHEMAS
+from holon_actors.typed_values.hints import hints_of
+from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
+from holon_actors.typed_values.json_records import ANY, RECORDS
+from holon_actors.typed_values.json_values import without_marks
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow

@@ -10,16 +10,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from inspect import Parameter, signature
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, get_args
 
-from holon_actors.flows._adapters import Check, adapter_of, check_of
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows._hints import hints_of
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
 from holon_actors.flows.shape import entry_of, outcome_of
+from holon_actors.typed_values.adapters import Check, adapter_of, check_of
+from holon_actors.typed_values.hints import hints_of
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -35,8 +35,16 @@ def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
     """
     coerce = flow.__dict__.get("_coerce")
     if coerce is None:
-        coerce = flow.__dict__["_coerce"] = _coercer(flow)
+        coerce = prepare_input(flow)
     return coerce(value)
+
+
+def prepare_input(flow: Flow[Any, Any]) -> Check:
+    """Make what `coerce_input` uses for this flow. The first time imports pydantic, which takes so
+    long that servers do it before they take calls.
+    """
+    coerce = flow.__dict__["_coerce"] = _coercer(flow)
+    return coerce
 
 
 def _coercer(flow: Flow[Any, Any]) -> Check:
@@ -130,20 +138,24 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
     of_keyword = {key: checks.get(key, _as_it_is) for key in parameters.names}
     of_others = _check_of(checks, parameters.keywords)
     least, most = parameters.positional_bounds
+    takes_names = (
+        parameters.shape == "many" and parameters.inputs and not parameters.positional_only
+    )
+    by_name = parameters.names if takes_names else None
 
     def coerce(value: Any) -> Any:
         if type(value) in (list, tuple) and least <= len(value) <= most:
             args, kwargs = value, _NO_KEYWORDS
+        elif type(value) is dict and by_name and parameters.required <= value.keys() <= by_name:
+            args, kwargs = (), value
         else:
             bound = bind_input(name, parameters, value)
             args, kwargs = bound.args, bound.kwargs
         at: int | str = 0  # read by the handler
         fitting, named = [], {}
         try:
-            for at, (check, item) in enumerate(zip(in_order, args)):  # noqa: B007, B905
-                fitting.append(check(item))
-            for at, item in enumerate(args[len(fitting) :], len(fitting)):  # noqa: B007
-                fitting.append(of_rest(item))
+            for at, item in enumerate(args):
+                fitting.append((in_order[at] if at < len(in_order) else of_rest)(item))
             for at, item in kwargs.items():
                 named[at] = of_keyword.get(at, of_others)(item)
         except ValueError as error:
@@ -226,6 +238,15 @@ def output_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
     if isinstance(body, ParallelBody):
         return _branches_schema(body)
     return {}
+
+
+def item_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
+    """Return the JSON Schema of one item of a flow that is a generator."""
+    body = outcome_of(flow).body
+    if not isinstance(body, FunctionBody):
+        return {}
+    items = get_args(hints_of(body.function).get("return"))  # of `Iterator[str]`, for example
+    return _schema_of(items[0]) if items else {}
 
 
 def _branches_schema(body: ParallelBody) -> dict[str, Any]:

@@ -74,6 +74,16 @@ def test_a_secret_that_others_can_reach_is_refused_with_the_remedy(tmp_path, bit
         read_key_pair(files.secret_path)
 
 
+@pytest.mark.parametrize("bits", [0o444, 0o460, 0o441])
+def test_a_mounted_secret_is_readable_by_its_group_and_nobody_else(tmp_path, bits):
+    files = write_key_pair(tmp_path, "a")
+    files.secret_path.chmod(0o440)
+    assert read_key_pair(files.secret_path).public == files.public_key.encode()
+    files.secret_path.chmod(bits)
+    with pytest.raises(KeyFileError, match="other users have too much access"):
+        read_key_pair(files.secret_path)
+
+
 def test_a_public_file_is_no_secret_one(tmp_path):
     files = write_key_pair(tmp_path, "a")
     with pytest.raises(KeyFileError, match=r"name the \.key_secret file"):
@@ -191,6 +201,12 @@ def test_what_everybody_can_write_is_no_authority(folder):
     folder.chmod(0o777)
     with pytest.raises(KeyFileError, match="chmod o-w"):
         KeyFolder(folder)
+
+
+def test_a_folder_that_is_mounted_read_only_may_have_any_mode(folder, monkeypatch):
+    folder.chmod(0o1777)
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result([0] * 8 + [os.ST_RDONLY, 255]))
+    assert sorted(KeyFolder(folder).names) == ["a", "b"]
 
 
 def test_a_folder_that_is_none_is_refused(tmp_path):

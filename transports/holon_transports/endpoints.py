@@ -16,9 +16,16 @@ from dataclasses import dataclass
 from typing import TypeAlias
 from urllib.parse import unquote
 
-from holon_transports.errors import InvalidEndpoint
+from holon_transports.errors import EndpointRefused, InvalidEndpoint
 
-__all__ = ["Endpoint", "InprocEndpoint", "IpcEndpoint", "TcpEndpoint", "parse_endpoint"]
+__all__ = [
+    "Endpoint",
+    "InprocEndpoint",
+    "IpcEndpoint",
+    "TcpEndpoint",
+    "check_protected",
+    "parse_endpoint",
+]
 
 EVERYWHERE = "*"
 
@@ -90,6 +97,18 @@ class InprocEndpoint:
 
 
 Endpoint: TypeAlias = TcpEndpoint | IpcEndpoint | InprocEndpoint
+
+
+def check_protected(text: str, endpoint: Endpoint, *, protected: bool) -> None:
+    """Refuse an endpoint beyond this machine, unless the user has `protected` the network, or said
+    that it needs no keys. Raises `EndpointRefused`.
+    """
+    if not (endpoint.is_local or protected):
+        raise EndpointRefused(
+            text,
+            "beyond this machine only with keys (`holon keygen`, then security=Curve(...)), "
+            "or with insecure=True",
+        )
 
 
 def parse_endpoint(text: str) -> Endpoint:

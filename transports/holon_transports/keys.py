@@ -27,6 +27,8 @@ _FILE_BYTES_MAX = 16 * 1024
 _LINE = re.compile(r'\s*(public|secret)-key\s*=\s*"([^"]*)"\s*')
 _ANY_ACCESS_BY_OTHERS = 0o077
 _WRITABLE_BY_OTHERS = 0o002
+# A secret as Kubernetes mounts it for the group of a pod, which nobody may write to.
+_MOUNTED_FOR_GROUP = 0o440
 
 
 @dataclass(frozen=True)
@@ -72,11 +74,14 @@ def write_key_pair(folder: str | os.PathLike[str], name: str) -> KeyPairFiles:
 
 
 def read_key_pair(path: str | os.PathLike[str]) -> KeyPair:
-    """Read a node's own keys. Raises `KeyFileError`, also if other users can read the file."""
+    """Read a node's own keys. Raises `KeyFileError`, also if other users can read the file. Only
+    with mode 0440 may its group do so.
+    """
     keys, mode = _read(Path(path))
     if "secret" not in keys:  # checked before the mode: others may read a public key
         raise KeyFileError(str(path), "has no secret key: name the .key_secret file")
-    _refuse_access(path, mode, forbidden=_ANY_ACCESS_BY_OTHERS, remedy="chmod 600")
+    if mode != _MOUNTED_FOR_GROUP:
+        _refuse_access(path, mode, forbidden=_ANY_ACCESS_BY_OTHERS, remedy="chmod 600")
     import zmq  # noqa: PLC0415 - as above
 
     if zmq.curve_public(keys["secret"]) != keys["public"]:
@@ -95,7 +100,8 @@ class KeyFolder:
         self._by_key: dict[bytes, str] = {}
         if not self.path.is_dir():
             raise KeyFileError(str(path), "is no folder: it should have the .key files of peers")
-        if self.path.stat().st_mode & _WRITABLE_BY_OTHERS:
+        # Kubernetes mounts folders read-only, but with the mode of /tmp.
+        if self.path.stat().st_mode & _WRITABLE_BY_OTHERS and not _is_read_only(self.path):
             raise KeyFileError(str(path), f"everybody may change it: chmod o-w {path}")
         self.refresh()
         if self.problems:
@@ -158,6 +164,11 @@ class KeyFolder:
             raise KeyFileError(str(path), f"has the same key as {other}.key: whose is it?")
         self._by_name[path.stem] = key
         self._by_key[key] = path.stem
+
+
+def _is_read_only(folder: Path) -> bool:
+    """Return whether the file system of a folder takes no changes, whatever the modes allow."""
+    return bool(os.statvfs(folder).f_flag & os.ST_RDONLY)
 
 
 def _write(path: Path, mode: int, text: str) -> None:

@@ -8,6 +8,7 @@ from holon_actors.flows.combinators.failure import fallback, maybe, result, retr
 from holon_actors.flows.combinators.items import filter, map, reduce
 from holon_actors.flows.combinators.pacing import batch, debounce, throttle
 from holon_actors.flows.combinators.piping import compose, pipe
+from holon_actors.flows.combinators.sharing import rate_limit
 from holon_actors.flows.combinators.timing import timeout
 
 __all__ = [
@@ -26,6 +27,7 @@ __all__ = [
     "parallel",
     "pipe",
     "race",
+    "rate_limit",
     "reduce",
     "repeat",
     "result",

@@ -18,6 +18,7 @@ from holon_actors.flows._cache import MISSING, Cache, key_of
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._checks import seconds, whole
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
+from holon_actors.flows.combinators.sharing import ResultStore, StoredBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
@@ -197,11 +198,20 @@ def memoize(
     ttl: float | None = None,
     max_size: int | None = 1024,
 ) -> SyncFlow[A, B]: ...
+@overload
+def memoize(
+    f: Callable[..., Any],
+    key: Callable[..., Hashable] | None = None,
+    ttl: float | None = None,
+    *,
+    store: ResultStore,
+) -> AsyncFlow[Any, Any]: ...
 def memoize(
     f: Callable[..., Any],
     key: Callable[..., Hashable] | None = None,
     ttl: float | None = None,
     max_size: int | None = 1024,
+    store: ResultStore | None = None,
 ) -> Any:
     """Cache the results of `f` by input.
 
@@ -217,6 +227,8 @@ def memoize(
         ttl: the seconds for which a result is kept; None for no limit.
         max_size: the number of results that are kept; the least recently used is dropped first.
             None for no limit.
+        store: keeps the results for all replicas of a program instead, such as a `RedisStore`. The
+            flow is then async, and its inputs and results have to be values that can be sent.
 
     Raises:
         ConfigError: a setting is out of range; the message names it.
@@ -230,4 +242,6 @@ def memoize(
         seconds("memoize(ttl=...)", ttl)
     if max_size is not None:
         whole("memoize(max_size=...)", max_size, 1)
+    if store is not None:
+        return build(StoredBody(to_flow(f), key, ttl, store))
     return build(MemoizeBody(to_flow(f), key, ttl, max_size))

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
 from holon_actors.flows.combinators import _checks
@@ -133,15 +133,59 @@ def debounce(f: Callable[..., Any], seconds: float) -> Any:
     return build(DebounceBody(to_flow(f), _checks.seconds("debounce(seconds=...)", seconds)))
 
 
-class _Turns:
-    """The state of a throttled flow in one event loop. The lock exists only while calls use it."""
+class TurnStore(Protocol):
+    """Counts starts for all replicas, such as `RedisStore`."""
 
-    __slots__ = ("free_at", "lock", "users")
+    async def take_turn(self, name: str, distance: float, burst: float) -> float:
+        """Take a turn, or return the seconds to wait before one is free. Turns are `distance`
+        seconds apart, and a burst may be `burst` seconds ahead.
+        """
+        ...
+
+
+class Turns:
+    """A `TurnStore` for one event loop, and the line of those in that loop who wait for a turn.
+
+    They get theirs in the order in which they came. The lock exists only while somebody waits.
+    """
+
+    __slots__ = ("_free_at", "_lock", "_waiting")
 
     def __init__(self) -> None:
-        self.free_at = float("-inf")
-        self.lock: Lock | None = None
-        self.users = 0
+        self._free_at = float("-inf")
+        self._lock: Lock | None = None
+        self._waiting = 0
+
+    async def take_turn(self, name: str, distance: float, burst: float) -> float:
+        """See `TurnStore`."""
+        from asyncio import get_running_loop  # noqa: PLC0415
+
+        now = get_running_loop().time()
+        free_at = max(self._free_at, now)
+        if free_at - now > burst:
+            return free_at - now - burst
+        self._free_at = free_at + distance
+        return 0.0
+
+    async def wait(
+        self, name: str, distance: float, burst: float, store: TurnStore | None = None
+    ) -> None:
+        """Return when this call may start."""
+        from asyncio import Lock, sleep  # noqa: PLC0415
+
+        take_turn = (store or self).take_turn
+        if self._lock is None and not await take_turn(name, distance, burst):
+            return
+        self._lock = lock = self._lock or Lock()
+        self._waiting += 1
+        try:
+            async with lock:  # only the first in the line asks
+                while wait_s := await take_turn(name, distance, burst):  # noqa: ASYNC110
+                    await sleep(wait_s)
+        finally:
+            self._waiting -= 1
+            if not self._waiting:
+                self._lock = None
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -153,34 +197,20 @@ class ThrottleBody(PacedBody):
     outcome: ClassVar[int | None] = 0
     distance_s: float
 
-    def new_state(self) -> _Turns:
+    def new_state(self) -> Turns:
         """Return a state in which the next call may start at once."""
-        return _Turns()
+        return Turns()
 
     def details(self) -> dict[str, Any]:
         return {"seconds": self.distance_s}
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        from asyncio import Lock, get_running_loop, sleep  # noqa: PLC0415
-
         (call,) = wiring.calls
-        states: PerLoop[_Turns] = self._states
-
-        async def take_turn(turns: _Turns) -> None:
-            turns.lock = lock = turns.lock or Lock()
-            turns.users += 1
-            try:
-                async with lock:
-                    while (left := turns.free_at - get_running_loop().time()) > 0:  # noqa: ASYNC110
-                        await sleep(left)
-                    turns.free_at = get_running_loop().time() + self.distance_s
-            finally:
-                turns.users -= 1
-                if turns.users == 0:
-                    turns.lock = None
+        states: PerLoop[Turns] = self._states
+        name = self.flow.meta.name
 
         async def run(value: Any) -> Any:
-            await take_turn(states.current())
+            await states.current().wait(name, self.distance_s, 0.0)
             return await call(value)
 
         return run

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows.clock import current_clock
+from holon_actors.flows.clock import current_clock, time_limits
 from holon_actors.flows.combinators import _checks
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
 from holon_actors.flows.decorator import to_flow
@@ -58,6 +58,9 @@ class TimeoutBody(Body):
 
         async def run(value: Any) -> Any:
             limit = asyncio.timeout(limit_s)
+            around = time_limits.get()
+            if around is not None:
+                time_limits.set((*around, limit))
             try:
                 async with limit:
                     return await call(value)
@@ -66,6 +69,9 @@ class TimeoutBody(Body):
                 if limit.expired() and isinstance(error.__cause__, asyncio.CancelledError):
                     raise FlowTimeout(name, limit_s) from error
                 raise
+            finally:
+                if around is not None:
+                    time_limits.set(around)
 
         return run
 

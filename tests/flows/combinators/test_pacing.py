@@ -72,6 +72,46 @@ def test_throttle_spaces_the_starts_and_drops_no_call(times: list[int], distance
     assert [at for _, at in starts] == pytest.approx(expected)
 
 
+@given(times=moments, count=st.integers(1, 4))
+def test_a_rate_limit_lets_a_burst_begin_and_then_keeps_the_order(
+    times: list[int], count: int
+) -> None:
+    starts: list[tuple[int, float]] = []
+
+    def note(x: int) -> int:
+        starts.append((x, now()))
+        return x
+
+    run_virtual(calls_at(flows.rate_limit(note, f"{count}/{2 * count}s"), times))
+    assert [x for x, _ in starts] == times
+    expected, free = [], 0.0
+    for at in times:
+        expected.append(max(at, free - 2 * (count - 1)))
+        free = max(free, at) + 2
+    assert [at for _, at in starts] == pytest.approx(expected)
+
+
+def test_only_the_first_that_waits_for_a_turn_asks_the_store() -> None:
+    asked = 0
+
+    class Store:
+        """Has a turn each second."""
+
+        free_at = 0.0
+
+        async def take_turn(self, name: str, distance: float, burst: float) -> float:
+            nonlocal asked
+            asked += 1
+            wait = max(0.0, self.free_at - now())
+            if not wait:
+                self.free_at = now() + distance
+            return wait
+
+    calls = 50
+    run_virtual(calls_at(flows.rate_limit(abs, "1/s", Store()), [0] * calls))
+    assert asked <= 3 * calls
+
+
 @given(times=moments, size=st.integers(1, 4), delay=st.integers(1, 9))
 def test_batch_runs_when_full_or_after_its_delay(times: list[int], size: int, delay: int) -> None:
     batches: list[tuple[list[int], float]] = []

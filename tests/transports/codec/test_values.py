@@ -23,6 +23,7 @@ from holon_transports.codec import Limits, dumps, has_classes, loads, register_m
 from holon_transports.errors import CodecError
 from hypothesis import given
 from hypothesis import strategies as st
+from pydantic import TypeAdapter
 
 
 class Color(enum.Enum):
@@ -324,3 +325,9 @@ def test_a_time_zone_with_a_key_that_no_peer_would_take_is_refused() -> None:
         zone = zoneinfo.ZoneInfo.from_file(io.BytesIO(UTC_FILE), key)
         with pytest.raises(CodecError, match="time zone"):
             dumps(dt.datetime(2026, 1, 1, tzinfo=zone))
+
+
+@pytest.mark.parametrize("offset", ["+00:00", "-03:30"])
+def test_a_time_that_was_read_as_the_input_of_a_flow_travels(offset: str) -> None:
+    text = f"2024-03-01T10:00:00{offset}"
+    assert loads(dumps(TypeAdapter(dt.datetime).validate_python(text))).isoformat() == text

@@ -36,6 +36,8 @@ def lower_zone(zone: dt.tzinfo | None) -> Any:
         return [microseconds, *name] if name else microseconds
     if type(zone) is zoneinfo.ZoneInfo and _KEY.fullmatch(zone.key or ""):
         return zone.key
+    if type(zone).__module__.startswith("pydantic_core."):  # of checked input; a fixed offset
+        return lower_zone(dt.timezone(zone.utcoffset(None) or dt.timedelta()))
     raise CodecError(
         f"a time zone of {type(zone).__module__}.{type(zone).__qualname__}: use zoneinfo.ZoneInfo"
         " or datetime.timezone"

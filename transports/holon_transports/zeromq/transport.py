@@ -19,9 +19,10 @@ from holon_transports.endpoints import (
     Endpoint,
     InprocEndpoint,
     TcpEndpoint,
+    check_protected,
     parse_endpoint,
 )
-from holon_transports.errors import EndpointRefused, InvalidEndpoint, TransportClosed
+from holon_transports.errors import InvalidEndpoint, TransportClosed
 from holon_transports.security import Curve
 from holon_transports.transport import Receiver
 from holon_transports.zeromq._authority import Authority
@@ -115,12 +116,7 @@ class ZmqTransport:
         endpoint = parse_endpoint(text)
         if isinstance(endpoint, InprocEndpoint):
             raise InvalidEndpoint(text, "this transport carries tcp:// and ipc:// only")
-        if not (endpoint.is_local or self._security or self._insecure):
-            raise EndpointRefused(
-                text,
-                "beyond this machine only with keys (`holon keygen`, then security=Curve(...)), "
-                "or with insecure=True",
-            )
+        check_protected(text, endpoint, protected=bool(self._security or self._insecure))
         if isinstance(endpoint, TcpEndpoint) and endpoint.host == "localhost":
             # libzmq binds to addresses only, and dials the first address of a name, IPv6 or not.
             return TcpEndpoint("127.0.0.1", endpoint.port, endpoint.peer)

@@ -10,8 +10,8 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._compact_dates import with_compact_dates
-from holon_actors.flows._typed_dicts import make_checkable
+from holon_actors.typed_values.compact_dates import with_compact_dates
+from holon_actors.typed_values.typed_dicts import make_checkable
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
@@ -28,7 +28,9 @@ def check_of(hint: Any) -> Check:
     if adapter is None:
         return lambda value: value
     schema = with_compact_dates(adapter.core_schema)
-    return adapter.validate_python if schema is adapter.core_schema else _validator(schema)
+    # That of the adapter itself only adds a call to this one.
+    own = adapter.validator.validate_python
+    return own if schema is adapter.core_schema else _validator(schema)
 
 
 def adapter_of(hint: Any, *, any_class: bool = False) -> TypeAdapter[Any] | None:
@@ -62,7 +64,7 @@ def _complete(adapter: TypeAdapter[Any]) -> TypeAdapter[Any] | None:
     from pydantic.errors import PydanticUndefinedAnnotation  # noqa: PLC0415
 
     names: dict[str, Any] = {}
-    while not getattr(adapter, "pydantic_complete", True):  # new in pydantic 2.10
+    while not adapter.pydantic_complete:
         try:
             adapter.rebuild(_types_namespace=names)
         except PydanticUndefinedAnnotation as error:

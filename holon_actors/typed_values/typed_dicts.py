@@ -22,7 +22,7 @@ from typing import (
     is_typeddict,
 )
 
-from holon_actors.flows._hints import resolved_hints
+from holon_actors.typed_values.hints import resolved_hints
 
 _HOOK = "__get_pydantic_core_schema__"
 

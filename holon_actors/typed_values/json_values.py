@@ -10,7 +10,9 @@ it.
 from __future__ import annotations
 
 import base64
+import json
 import re
+from decimal import Decimal
 from typing import Any
 
 # Half surrogate pairs cannot be encoded, so no other text in a file begins with them.
@@ -22,6 +24,9 @@ _ESCAPED = re.compile(
     r'(?<!\\)"\\u00(2[bf]|3\d|[46][1-9a-f]|[57][\da])([A-Za-z0-9+/]{3}(?:[A-Za-z0-9+/]{4})*|'
     r'(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}=|[A-Za-z0-9+/]==))"'
 )
+# Stands for a number while Python, which would round it, writes the rest of the JSON.
+_DIGITS = "\udcfd"
+_DIGITS_IN_JSON = re.compile(r'"\\udcfd([^"]*)"')
 _MARKED = re.compile(f"(?:{MARK}|{re.escape(_MARK_IN_JSON)})(.)")
 
 
@@ -76,6 +81,16 @@ def with_marks(value: Any) -> Any:
     return [with_marks(item) for item in value] if type(value) is list else value
 
 
+def with_bytes_texts(value: Any) -> Any:
+    """Return a JSON value with a `BytesText` for each marked text, the inverse of `with_marks`."""
+    if type(value) is dict:
+        return {with_bytes_texts(key): with_bytes_texts(item) for key, item in value.items()}
+    if type(value) is list:
+        return [with_bytes_texts(item) for item in value]
+    is_marked = type(value) is str and value.startswith(MARK)
+    return BytesText(value[len(MARK) :]) if is_marked else value
+
+
 def escape_bytes(json_text: str) -> str:
     """Replace each `MARK` in JSON text: the character behind it is written as an escape."""
     if MARK not in json_text and _MARK_IN_JSON not in json_text:
@@ -93,3 +108,36 @@ def without_marks(value: Any) -> Any:
     if kind is JsonFloat:
         return float(value)
     return value[len(MARK) :] if kind is str and value.startswith(MARK) else value
+
+
+def exact_json(value: Any, *, for_people: bool = False) -> str:
+    """Return JSON text from which a reader gets all digits and bytes that are in `value`."""
+    indent = 2 if for_people else None
+    text = json.dumps(_with_digits(value), allow_nan=False, indent=indent, ensure_ascii=not indent)
+    text = text.encode("utf-8", "backslashreplace").decode()  # the marks as escapes
+    return escape_bytes(_DIGITS_IN_JSON.sub(r"\1", text))
+
+
+def exact_value(json_text: str) -> Any:
+    """Return the value of JSON text with all its digits and bytes, the inverse of `exact_json`.
+    Raises ValueError.
+    """
+    return json.loads(mark_bytes(json_text), parse_float=read_float)
+
+
+def is_exact(value: Any) -> bool:
+    """Return whether `without_marks` would take digits or bytes from the value."""
+    kind = type(value)
+    if kind is dict:
+        return any(map(is_exact, value)) or any(map(is_exact, value.values()))
+    if kind is list:
+        return any(map(is_exact, value))
+    return kind is JsonFloat or (kind is str and value.startswith(MARK))
+
+
+def _with_digits(value: Any) -> Any:
+    if type(value) is dict:
+        return {key: _with_digits(item) for key, item in value.items()}
+    if type(value) is list:
+        return [_with_digits(item) for item in value]
+    return f"{_DIGITS}{Decimal(value.text)}" if type(value) is JsonFloat else value

@@ -7,12 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.flows.json_values import (
+from holon_actors.typed_values.json_values import (
     MARK,
     JsonFloat,
     bytes_of,
     bytes_text,
     escape_bytes,
+    exact_json,
     mark_bytes,
     read_float,
     with_marks,
@@ -64,3 +65,11 @@ def test_bytes_can_be_told_from_text_and_are_the_same_text_to_others(
 )
 def test_other_texts_are_not_marked(text: str) -> None:
     assert mark_bytes(text) == text
+
+
+def test_json_can_be_written_without_a_loss() -> None:
+    text = '{"a": [0.10, 1234567890123456.780, "\\u0061Gk=", "x"], "b": 1.5}'
+    value = json.loads(mark_bytes(text), parse_float=read_float)
+    assert exact_json(value) == text
+    number = read_float("1_000.50")  # as YAML and TOML have it
+    assert exact_json([number]) == "[1000.50]"

@@ -7,9 +7,9 @@ import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field
 from typing_extensions import TypedDict
 
-from holon_actors.flows._adapters import adapter_of
-from holon_actors.flows._json_fitting import _innermost
-from holon_actors.flows._json_records import Record, record_of
+from holon_actors.typed_values.adapters import adapter_of
+from holon_actors.typed_values.json_fitting import _innermost
+from holon_actors.typed_values.json_records import Record, record_of
 
 
 @dataclass

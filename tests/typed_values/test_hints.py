@@ -1,12 +1,13 @@
 from __future__ import annotations
 
+from datetime import date
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, TypedDict
 
 import pytest
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
-from holon_actors.flows._hints import hints_of
+from holon_actors.typed_values.hints import hints_of, resolved_hints
 
 if TYPE_CHECKING:
     from decimal import Decimal as Frame
@@ -55,6 +56,25 @@ def local() -> Any:
 )
 def test_a_hint_that_cannot_be_resolved_is_left_out_alone(function: Any, names: set[str]) -> None:
     assert set(hints_of(function)) == names
+
+
+class Visit(TypedDict):
+    day: date
+    frame: Frame
+
+
+class Meeting(Visit):
+    end: date
+
+
+def test_a_class_keeps_its_other_hints_and_those_of_its_bases() -> None:
+    assert resolved_hints(Meeting) == {"day": date, "end": date}
+    made = flow(by_visit)
+    assert made.apply(coerce_input(made, {"day": "2024-03-01", "frame": 5})) == (2024, 5)
+
+
+def by_visit(visit: Visit) -> tuple[int, object]:
+    return visit["day"].year, visit["frame"]
 
 
 def test_metadata_of_annotated_hints_is_kept() -> None:

@@ -13,8 +13,8 @@ from decimal import Decimal
 from itertools import count, repeat
 from typing import Any
 
-from holon_actors.flows._json_records import ANY, RECORDS, Record, record_of
-from holon_actors.flows.json_values import MARK, JsonFloat, bytes_of, without_marks
+from holon_actors.typed_values.json_records import ANY, RECORDS, Record, record_of
+from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
 
 Path = tuple[Any, ...]  # (the path of the parent, a key or an index); () is the whole value
 Schema = Mapping[str, Any]

@@ -8,8 +8,8 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
-from holon_actors.flows._adapters import check_of
-from holon_actors.flows._compact_dates import with_compact_dates
+from holon_actors.typed_values.adapters import check_of
+from holon_actors.typed_values.compact_dates import with_compact_dates
 
 MARCH = date(2024, 3, 1)
 
@@ -88,6 +88,47 @@ def test_a_number_that_can_be_a_date_is_refused_with_both_spellings(
         coerce_input(flow(month), value)
     assert "ambiguous" in caught.value.reason
     assert f"write {spellings}, got 20240301" in caught.value.reason
+
+
+@pytest.mark.parametrize(
+    ("text", "spellings"),
+    [
+        ("45352", '"2024-03-01" or "1970-01-01T12:35:52Z"'),  # of a spreadsheet
+        ("45352.75", '"2024-03-01T18:00:00" or "1970-01-01T12:35:52Z"'),
+        ("2024", '"YYYY-MM-DD" or "1970-01-01T00:33:44Z"'),
+        ("202403", '"YYYY-MM-DD" or "1970-01-03T08:13:23Z"'),
+        ("31122024", '"YYYY-MM-DD" or "1970-12-27T05:00:24Z"'),
+    ],
+)
+def test_a_text_of_few_digits_is_no_moment_in_the_seventies(text: str, spellings: str) -> None:
+    for hint in (datetime, list[datetime]):
+        with pytest.raises(ValueError, match=f"write {spellings}"):
+            check_of(hint)(text if hint is datetime else [text])
+    assert check_of(datetime | int)(text.partition(".")[0]) == int(float(text))
+    assert check_of(datetime)("0") == datetime(1970, 1, 1, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [
+        ("90s", 90),
+        ("1h30m", 5400),
+        ("250ms", 0.25),
+        ("5", 5),
+        ("-PT5S", -5),
+        ("01:30:00", 5400),
+        ("2 days, 1:00:00", 176_400),
+    ],
+)
+def test_durations_have_their_common_spellings(text: str, seconds: float) -> None:
+    assert check_of(timedelta)(text) == timedelta(seconds=seconds)
+    assert check_of(timedelta | str)(text) == text
+
+
+def test_an_unclear_duration_is_refused() -> None:
+    for text in ("1h30", "1,5h", "soon", "9" * 18 + "d"):
+        with pytest.raises(ValueError, match="timedelta"):
+            check_of(timedelta)(text)
 
 
 def test_a_schema_without_dates_is_left_alone() -> None:

@@ -6,7 +6,8 @@ class that is local to a function. Such a hint is left out. The others are resol
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterator
 from functools import partial
 from inspect import signature
 from types import SimpleNamespace
@@ -49,11 +50,23 @@ def resolved_hints(target: Any) -> dict[str, Any]:
     except _UNRESOLVED:
         pass
     found: dict[str, Any] = {}
-    for name, hint in getattr(target, "__annotations__", {}).items():
+    for name, hint, names in _annotations(target):
         # `get_type_hints` takes the global names from the function at the end of `__wrapped__`.
         alone = SimpleNamespace(__annotations__={name: hint}, __wrapped__=target)
         try:
-            found |= get_type_hints(alone, include_extras=True)
+            found |= get_type_hints(alone, names, include_extras=True)
         except _UNRESOLVED:
             continue
     return found
+
+
+def _annotations(target: Any) -> Iterator[tuple[str, Any, dict[str, Any] | None]]:
+    """Yield names and hints. Those of a class and its bases come with the names of their module."""
+    if not isinstance(target, type):
+        for name, hint in getattr(target, "__annotations__", {}).items():
+            yield name, hint, None
+        return
+    for cls in reversed(target.__mro__):
+        module = sys.modules.get(cls.__module__)
+        for name, hint in vars(cls).get("__annotations__", {}).items():
+            yield name, hint, {} if module is None else vars(module)

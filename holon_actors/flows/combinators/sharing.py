@@ -1,0 +1,163 @@
+"""Async combinators that replicas of a program can share by a store: `rate_limit`, and `memoize`
+with `store=`.
+"""
+
+# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# mypy: disable-error-code="overload-overlap"
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
+from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
+from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.flow import AsyncFlow, Flow, build
+from holon_actors.flows.inputs import CallArguments, bind_input, read_parameters
+from holon_actors.typed_values.units import parse_duration
+
+if TYPE_CHECKING:
+    from holon_actors.flows._shared import PerLoop
+
+_RATE = re.compile(r"\s*(\d+)\s*/\s*(\S.*?)\s*")
+
+
+class ResultStore(Protocol):
+    """Keeps results for all replicas, such as `RedisStore`."""
+
+    async def cached(
+        self, name: str, value: Any, ttl: float | None, compute: Callable[[], Awaitable[Any]]
+    ) -> Any:
+        """Return the result of a flow for an input, which is computed if nobody has it."""
+        ...
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class StoredBody(Body):
+    """A flow whose results are in a store."""
+
+    kind: ClassVar[str] = "memoize"
+    entry: ClassVar[int | None] = 0
+    outcome: ClassVar[int | None] = 0
+    flow: Flow[Any, Any]
+    key: Callable[..., Hashable] | None
+    ttl_s: float | None
+    store: ResultStore
+    name: str = field(init=False)  # in the store
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "name", _name_in_store(self.flow))
+
+    @property
+    def is_async(self) -> bool:
+        """Always True, as a store is asked."""
+        return True
+
+    @property
+    def parts(self) -> tuple[Part, ...]:
+        """The flow whose results are kept."""
+        return (Part("", self.flow),)
+
+    def details(self) -> dict[str, Any]:
+        return {"ttl": self.ttl_s, "store": type(self.store).__name__}
+
+    def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        (call,) = wiring.calls
+        version = self.flow.meta.version
+        name = self.name if version is None else f"{self.name}@{version}"
+        parameters = None if self.key is None else read_parameters(self.key)
+
+        def key_of(value: Any) -> Any:
+            if self.key is None or parameters is None:
+                return [value.args, value.kwargs] if type(value) is CallArguments else value
+            bound = bind_input(f"{wiring.label}(key=...)", parameters, value)
+            return self.key(*bound.args, **bound.kwargs)
+
+        async def run(value: Any) -> Any:
+            shown = key_of(value)
+            return await self.store.cached(name, shown, self.ttl_s, lambda: call(value))
+
+        return run
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class RateLimitBody(PacedBody):
+    """Limits how often a flow starts."""
+
+    kind: ClassVar[str] = "rate_limit"
+    entry: ClassVar[int | None] = 0
+    outcome: ClassVar[int | None] = 0
+    rate: str
+    distance_s: float = field(default=0.0)
+    burst_s: float = field(default=0.0)
+    store: TurnStore | None = None
+    name: str = ""  # in the store
+
+    def new_state(self) -> Turns:
+        """Return a state in which the next calls may start at once."""
+        return Turns()
+
+    def details(self) -> dict[str, Any]:
+        return {"rate": self.rate}
+
+    def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        (call,) = wiring.calls
+        states: PerLoop[Turns] = self._states
+        name = self.name
+
+        async def run(value: Any) -> Any:
+            await states.current().wait(name, self.distance_s, self.burst_s, self.store)
+            return await call(value)
+
+        return run
+
+
+@overload
+def rate_limit(f: Flow[A, B], rate: str, store: TurnStore | None = None) -> AsyncFlow[A, B]: ...
+@overload
+def rate_limit(
+    f: AsyncFunctionOf[A, B], rate: str, store: TurnStore | None = None
+) -> AsyncFlow[A, B]: ...
+@overload
+def rate_limit(
+    f: FunctionOf[A, B], rate: str, store: TurnStore | None = None
+) -> AsyncFlow[A, B]: ...
+def rate_limit(f: Callable[..., Any], rate: str, store: TurnStore | None = None) -> Any:
+    """Start `f` no more often than `rate` allows. Calls that come too early wait. The flow is
+    always async.
+
+    Args:
+        f: the flow or function.
+        rate: such as "10/s", "100/min" or "3/10s". So many may start at once after a pause.
+        store: counts the starts of all replicas, such as a `RedisStore`. Without it each event loop
+            counts its own.
+
+    Raises:
+        ConfigError: `rate` is no such text.
+        NotAFlow: `f` is not callable.
+    """
+    count, seconds = _parsed(rate)
+    distance_s = seconds / count
+    made = to_flow(f)
+    name = "" if store is None else _name_in_store(made)
+    return build(RateLimitBody(made, rate, distance_s, seconds - distance_s, store, name))
+
+
+def _name_in_store(made: Flow[Any, Any]) -> str:
+    from holon_actors.flows._shared_name import shared_name  # noqa: PLC0415  # loads hashlib
+
+    return shared_name(made)
+
+
+def _parsed(rate: str) -> tuple[int, float]:
+    """Return a number of starts, and the seconds in which so many are allowed."""
+    found = _RATE.fullmatch(str(rate))
+    if found is None or not int(found[1]):
+        raise ConfigError(f'rate_limit({rate!r}): expected text such as "10/s" or "3/10s"')
+    unit = found[2] if found[2][0].isdigit() else f"1{found[2]}"
+    return int(found[1]), parse_duration(unit, "rate_limit")

@@ -1,0 +1,72 @@
+"""Runs a flow node by node, for a debugger.
+
+A probe (see `probe.py`) only sees a node enter and leave. A `NodeRunner` runs the node itself, so
+it can wait before a node, without blocking an event loop, and run a node again after an error. The
+ids of the nodes are those of `flow.graph()`, and flows that a function calls in its own code are
+not reported, as with probes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Protocol
+
+from holon_actors.flows._body import AsyncCall, Part, SyncCall, Wiring, lift
+from holon_actors.flows._run import child_path, locate_async, locate_sync, rooted
+
+if TYPE_CHECKING:
+    from holon_actors.flows.flow import Flow
+
+__all__ = ["NodeRunner", "stepped"]
+
+
+class NodeRunner(Protocol):
+    """Runs the nodes of a flow. `call` is the node without its runner; its parts have theirs."""
+
+    def run(self, path: str, flow: Flow[Any, Any], call: SyncCall, value: Any) -> Any:
+        """Run a synchronous node."""
+        ...
+
+    async def run_async(self, path: str, flow: Flow[Any, Any], call: AsyncCall, value: Any) -> Any:
+        """Run an async node, or a synchronous function that is a part of one."""
+        ...
+
+    async def run_beside(self, call: SyncCall, value: Any) -> Any:
+        """Run a synchronous composition within an async flow. `run` is called for each node of the
+        composition, and may block only if this method leaves the event loop free.
+        """
+        ...
+
+
+def stepped(flow: Flow[Any, Any], runner: NodeRunner) -> Callable[[Any], Any]:
+    """Return a callable like `flow.apply` whose nodes are run by `runner`."""
+    call: Callable[[Any], Any] = rooted(_compile(flow, flow.label, runner), flow)
+    return call
+
+
+def _compile(flow: Flow[Any, Any], path: str, runner: NodeRunner) -> Any:
+    body = flow.body
+    wiring: Wiring[Any] = Wiring(
+        flow.label, [_part(flow, part, path, runner) for part in body.parts]
+    )
+    if body.is_async:
+        return partial(runner.run_async, path, flow, body.asynchronous(wiring))
+    return partial(runner.run, path, flow, body.sync(wiring))
+
+
+def _part(parent: Flow[Any, Any], part: Part, parent_path: str, runner: NodeRunner) -> Any:
+    child = part.flow
+    path = child_path(parent_path, part)
+    in_async = parent.is_async and not child.is_async
+    if in_async and not child.body.parts:
+        function = lift(child.body.sync(Wiring(child.label, [])))
+        call: Any = partial(runner.run_async, path, child, function)
+    elif in_async:
+        call = partial(runner.run_beside, _compile(child, path, runner))
+    else:
+        call = _compile(child, path, runner)
+    if parent.body.locates:
+        return call
+    locate: Any = locate_async if parent.is_async else locate_sync
+    return locate(call, f"{parent.label}{part.selector}/", child)

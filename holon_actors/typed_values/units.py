@@ -1,0 +1,131 @@
+"""Parses sizes and durations: "512MB", "1.5 GiB", "250ms", "1h30m", "PT5S".
+
+Python code passes plain numbers (bytes, seconds); files and command lines pass text. Decimal
+prefixes are powers of 1000, binary ones (`KiB`, `MiB`, ...) powers of 1024; the "B" may be left
+out. Text that could mean two things ("1,500", "1:30", "1h30", "P1M") and any other text raises a
+`ConfigError` that quotes it and says what was expected, as a guess could set a wrong limit.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+import re
+
+from holon_actors.errors import ConfigError
+
+__all__ = ["parse_duration", "parse_size"]
+
+_NUMBER = r"(\d{1,18}(?:\.\d{1,9})?|\.\d{1,9})"
+_QUANTITY = re.compile(rf"\s*{_NUMBER}\s*([A-Za-zµμ]*)\s*")
+_PART = re.compile(rf"\s*{_NUMBER}\s*([A-Za-zµμ]+)")
+_PARTS = re.compile(rf"(?:{_PART.pattern})+\s*")
+_ISO_DURATION = re.compile(
+    r"P(?:(\d{1,9})W)?(?:(\d{1,9})D)?"
+    r"(?:T(?=\d)(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,18}(?:[.,]\d{1,9})?)S)?)?",
+    re.IGNORECASE,
+)
+_ISO_SECONDS = (604_800, 86_400, 3600, 60, 1)
+
+_BYTES = {
+    **dict.fromkeys(("", "b", "byte", "bytes"), 1),
+    **{
+        prefix + ending: 1000**power
+        for power, prefix in enumerate("kmgtp", start=1)
+        for ending in ("", "b")
+    },
+    **{
+        prefix + ending: 1024**power
+        for power, prefix in enumerate("kmgtp", start=1)
+        for ending in ("i", "ib")
+    },
+}
+
+_SECONDS = {
+    "": 1.0,
+    "ns": 1e-9,
+    **dict.fromkeys(("us", "µs", "μs"), 1e-6),  # the micro sign, and the Greek letter
+    **dict.fromkeys(("ms", "msec", "msecs", "millisecond", "milliseconds"), 1e-3),
+    **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1.0),
+    **dict.fromkeys(("m", "min", "mins", "minute", "minutes"), 60.0),
+    **dict.fromkeys(("h", "hr", "hrs", "hour", "hours"), 3600.0),
+    **dict.fromkeys(("d", "day", "days"), 86_400.0),
+    **dict.fromkeys(("week", "weeks"), 604_800.0),
+}
+
+_SIZES = 'a size such as "512MB" or "1GiB"'
+_TIMES = 'a time such as "5s", "250ms" or "1h30m"'
+
+
+def parse_size(size: str | int, what: str = "size") -> int:
+    """Return a size in bytes, from a number of bytes or a text such as "512MB", "1 GiB" and "1.5g".
+    Case does not matter.
+
+    Raises `ConfigError` for any other value, or for less than one byte; `what` is the setting that
+    the error names.
+    """
+    if isinstance(size, str):
+        found = _QUANTITY.fullmatch(size)
+        if found is None or found[2].lower() not in _BYTES:
+            raise _refused(size, what, _SIZES)
+        number, factor = found[1], _BYTES[found[2].lower()]
+        # Whole numbers are not converted to floats, which are exact only up to 2**53.
+        count = int(number) * factor if "." not in number else int(float(number) * factor)
+    elif isinstance(size, bool) or not isinstance(size, int):
+        raise ConfigError(f'{what}={size!r}: expected bytes as an int, or text such as "512MB"')
+    else:
+        count = size
+    if count < 1:
+        raise ConfigError(f"{what}={size!r}: at least 1 byte")
+    return count
+
+
+def parse_duration(duration: str | float, what: str = "duration") -> float:
+    """Return a time in seconds, from a number of seconds or a text such as "5s", "250ms", "2 min",
+    "1h30m" and the "PT5S" of ISO 8601.
+
+    Raises `ConfigError` for any other value, or for less than zero; `what` is the setting that the
+    error names.
+    """
+    if isinstance(duration, str):
+        return _seconds(duration, what)
+    if isinstance(duration, bool) or not isinstance(duration, int | float):
+        raise ConfigError(f'{what}={duration!r}: expected seconds, or text such as "250ms"')
+    if not (duration >= 0 and math.isfinite(duration)):
+        raise ConfigError(f"{what}={duration!r}: a finite number of seconds, at least 0")
+    return float(duration)
+
+
+def _seconds(text: str, what: str) -> float:
+    if found := _QUANTITY.fullmatch(text):
+        parts = [(found[1], found[2])]
+    elif _PARTS.fullmatch(text):
+        parts = _PART.findall(text)
+    elif (found := _ISO_DURATION.fullmatch(text.strip())) and any(found.groups()):
+        parts = list(zip(found.groups("0"), ("week", "day", "h", "min", "s"), strict=True))
+        return _sum(parts)
+    else:
+        raise _refused(text, what, _TIMES)
+
+    sizes = [_SECONDS.get(unit.lower(), 0.0) for _, unit in parts]
+    from_large_to_small = all(one > other for one, other in itertools.pairwise(sizes))
+    if not sizes[-1] or not from_large_to_small or any("." in number for number, _ in parts[:-1]):
+        raise _refused(text, what, _TIMES)
+    return _sum(parts)
+
+
+def _sum(parts: list[tuple[str, str]]) -> float:
+    return math.fsum(
+        float(number.replace(",", ".")) * _SECONDS[unit.lower()] for number, unit in parts
+    )
+
+
+def _refused(text: str, what: str, expected: str) -> ConfigError:
+    hint = ""
+    if "," in text:
+        hint = "; a comma may stand for decimals or for thousands: write 1.5 or 1500"
+    elif expected is _TIMES and re.search(r"\d:\d", text):
+        hint = "; a colon may follow hours or minutes"
+    elif expected is _TIMES and re.match(r"\s*P\d", text, re.IGNORECASE):
+        hint = "; hours, minutes and seconds follow a T, and months have no fixed length"
+    return ConfigError(f"{what}={text!r}: expected {expected}{hint}")

@@ -1,0 +1,65 @@
+"""Different flows have different names in a store, and replicas agree on them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from functools import partial
+from operator import itemgetter
+from typing import Any
+
+from holon_actors import flow, flows
+from holon_actors.flows._shared_name import shared_name
+from tests.examples.pages import REPOSITORY
+
+
+def scale(x: int, by: int = 2) -> int:
+    return by * x
+
+
+def adding(more: int) -> Any:
+    return lambda x: x + more
+
+
+class Shift:
+    def __init__(self, by: int) -> None:
+        self.by, self.itself = by, self
+
+    def __call__(self, x: int) -> int:
+        return x << self.by
+
+
+def names() -> list[str]:
+    one, other = flow(scale), flow(abs)
+    functions = [
+        *(lambda x: x + 1, lambda x: x + 2, lambda x: x - 1, lambda x: x in {"a", "b", "c"}),
+        *(adding(1), adding(2), Shift(1), Shift(2), itemgetter("a"), itemgetter("b")),
+        *(partial(scale, by=3), partial(scale, by=4), partial(scale, by=object())),
+    ]
+    compositions = [
+        *(one | other, other | one, one.with_meta(version="2") | other),
+        *(flows.retry(one), flows.retry(other), flows.memoize(one), flows.throttle(one, 1.0)),
+        *(flows.parallel(a=one, b=other), flows.parallel(b=one, a=other)),
+    ]
+    return [shared_name(each) for each in (*map(flow, functions), *compositions)]
+
+
+def test_flows_without_a_name_are_told_apart() -> None:
+    assert len(set(names())) == len(names())
+
+
+def test_another_process_finds_the_same_names() -> None:
+    program = "from tests.flows.test_shared_name import names; print(*names())"
+    told = subprocess.check_output(
+        [sys.executable, "-c", program],
+        cwd=REPOSITORY,
+        env=os.environ | {"PYTHONHASHSEED": "7"},
+        text=True,
+    )
+    assert told.split() == names()
+
+
+def test_a_flow_with_a_name_goes_by_that() -> None:
+    assert shared_name(flow(scale)) == "scale"
+    assert shared_name((flow(scale) | abs).with_meta(name="size")) == "size"
