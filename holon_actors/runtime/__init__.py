@@ -64,7 +64,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         Span as Span,
         Trace as Trace,
     )
-    from holon_actors.runtime.units import (
+    from holon_actors.typed_values.units import (
         parse_duration as parse_duration,
         parse_size as parse_size,
     )

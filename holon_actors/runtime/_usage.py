@@ -49,7 +49,7 @@ class ProcessTree:
                 with process.oneshot():
                     times = process.cpu_times()
                     memory += process.memory_info().rss
-            except psutil.NoSuchProcess:
+            except psutil.Error:  # it has ended, or macOS lets only its owner measure it
                 continue
             seen[process] = times.user + times.system
         for process, used_s in self._cpu_s.items():

@@ -33,6 +33,8 @@ class WorkerRequest(NamedTuple):
     cpu_time_s: float | None
     variables: bytes | None = None  # the context variables of the caller
     log_levels: tuple[Any, ...] | None = None  # `Levels`, if they have changed
+    summed: bool = False  # with `traced`: `NodeTimings` instead of spans
+    trace: tuple[str, str, str, str, int] | None = None  # of the flow, see `Trace._parts`
 
 
 class WorkerReply(NamedTuple):

@@ -12,6 +12,7 @@ from typing import Any
 from holon_actors.context_parts import set_variables
 from holon_actors.runtime._worker_codec import WorkerRequest
 from holon_actors.runtime.nesting import inherited_deadline
+from holon_actors.trace_context import TraceContext
 
 __all__ = ["surrounded"]
 
@@ -39,9 +40,19 @@ def surrounded(
         from holon_actors.flows.probe import active_probe  # noqa: PLC0415
         from holon_actors.runtime.trace import SpanRecorder, Trace  # noqa: PLC0415
 
-        trace = Trace(flow.meta.name)
         before = active_probe.get()
         stack.callback(active_probe.set, before)
-        stack.callback(lambda: spans.extend(trace.spans))
+        if request.summed:
+            from holon_actors.runtime.node_timings import NodeTimings  # noqa: PLC0415
+
+            timings = NodeTimings(flow.meta.name, {})
+            trace: Trace = timings
+            stack.callback(lambda: spans.extend(timings.nodes.items()))
+        else:
+            trace = Trace(flow.meta.name)
+            stack.callback(lambda: spans.extend(trace.spans))
+        if request.trace is not None:
+            trace_id, span_id, state, baggage, seed = request.trace
+            trace._begin_global(TraceContext(trace_id, span_id, state=state, baggage=baggage), seed)
         recorder = SpanRecorder(trace, clock, now, request.attempt)
         yield lambda value: recorder.run(flow, value)

@@ -17,24 +17,26 @@ from contextvars import copy_context
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, Self, TypeVar
+from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
 from holon_actors.deprecation import deprecated
-from holon_actors.flows import Flow, Isolation, coerce_input
+from holon_actors.flows import Flow, Isolation
+from holon_actors.metric_values import Readings
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
-from holon_actors.runtime.errors import EngineClosed, EngineOverloaded, WrongThread
+from holon_actors.runtime.errors import EngineClosed, WrongThread
 from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.handle import Handle
 from holon_actors.runtime.isolation import IsolationResolver
-from holon_actors.runtime.nesting import current_execution, inherit, inherited_deadline
+from holon_actors.runtime.metrics import read_engine
 from holon_actors.runtime.options import (
     PriorityLevel,
     check_count,
     check_instance,
     check_isolation,
     check_seconds,
-    level_of,
 )
 from holon_actors.runtime.planner import Planner
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
@@ -43,7 +45,7 @@ from holon_actors.runtime.resources import ResourceGate, ResourceLimits, probe_o
 from holon_actors.runtime.snapshot import snapshot
 from holon_actors.runtime.stats import EngineStats
 from holon_actors.runtime.streaming import stream, submit_stream
-from holon_actors.runtime.trace import Trace
+from holon_actors.runtime.submission import make_execution
 from holon_actors.runtime.workload import Workload
 
 __all__ = ["Engine", "PriorityLevel"]
@@ -117,7 +119,9 @@ class Engine:
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[EngineStats] | None = None
         self._number = 0
+        self._servers: WeakSet[Any] = WeakSet()  # that run flows here, for their metrics
         self._isolations = IsolationResolver(name, isolation)
+        self._flow_watch: FlowWatch | None = None  # while somebody watches this engine
 
     # --- start and shutdown ---
 
@@ -181,6 +185,12 @@ class Engine:
             undo.callback(self._supervisor.kill)
             await self._engine_state.is_up.wait()
             undo.pop_all()
+        self.system._metric_sources[self._read_metrics] = None
+
+    def _read_metrics(self, readings: Readings) -> None:
+        read_engine(self.name, self.stats(), readings)
+        for server in self._servers:
+            server.read_metrics(readings)
 
     def _wake(self) -> None:
         self._engine_state.wake()
@@ -226,6 +236,7 @@ class Engine:
         last_resort = self._loop.call_later(grace_s, self._supervisor.kill)
         await self._ended.wait()
         last_resort.cancel()
+        self.system._metric_sources.pop(self._read_metrics, None)
         if self._given_system is None:
             await self.system.shutdown()
         self._state = "closed"
@@ -305,40 +316,9 @@ class Engine:
         Raises `FlowInputError`, `EngineOverloaded` (with `.retry_after`), `EngineClosed`,
         `WrongThread`, `WrongIsolation`, `ConfigError`.
         """
-        if self._state != "running":
-            raise EngineClosed(self.name, self._state)
-        loop = self._loop
-        self._check_thread()
-        where = self._isolations.isolation_of(flow, isolation)
-        value = coerce_input(flow, value)
-        now = loop.time()
-        try:
-            self._planner.check_room(now)
-        except EngineOverloaded:
-            self._workload.counters.rejected += 1
-            raise
-        self._number += 1
-        execution: Execution[T] = Execution(
-            self._workload, self._number, flow, value, where, copy_context(), now, loop
-        )
-        if priority != "normal":
-            execution.level = level_of(priority)
-        if timeout is not None:
-            check_seconds("timeout", timeout)
-            execution.timeout = timeout
-            execution.deadline = now + timeout
-            if where == "thread":
-                self._isolations.warn_unstoppable(flow)
-        if trace:
-            execution.trace = Trace(flow.meta.name)
-        execution.may_retry = execution.retried_above = self._retries
-        parent = current_execution.get()
-        # A parent that is done but still has a lease is cleaning up after a cancellation.
-        if parent is not None and parent.done() and parent.lease is None:
-            parent = None  # this is a task that the flow left behind
-        if parent is not None or inherited_deadline.get() is not None:
-            inherit(execution, parent, now)
-        self._workload.accept(execution, now)
+        self._check_open()
+        execution = make_execution(self, flow, value, timeout, priority, isolation, trace)
+        self._workload.accept(execution, execution.submitted)
         return execution
 
     def stream(
@@ -378,6 +358,13 @@ class Engine:
         self._check_started()
         return snapshot(self._state, self._workload, self._engine_state, self._loop.time())
 
+    def _watch_flow(self, execution: Execution[Any]) -> None:
+        assert self._flow_watch is not None
+        if self._flow_watch.is_over:
+            self._flow_watch = None
+        else:
+            self._flow_watch.begins(execution)
+
     @property
     def ref(self) -> ActorRef[Any]:
         """A reference to the engine's actor. Other actors can send it `Execute` and `GetStats`."""
@@ -389,6 +376,12 @@ class Engine:
     def _check_started(self) -> None:
         if self._state in ("new", "starting"):
             raise EngineClosed(self.name, self._state)
+
+    def _check_open(self) -> None:
+        """Raise `EngineClosed` or `WrongThread` if no flow can be submitted here and now."""
+        if self._state != "running":
+            raise EngineClosed(self.name, self._state)
+        self._check_thread()
 
     def _check_thread(self) -> None:
         try:

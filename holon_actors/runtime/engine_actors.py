@@ -12,7 +12,7 @@ executions fail with the reason.
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +23,7 @@ from holon_actors.flows import Isolation
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.runtime.executor import Executor
+from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.messages import AddExecutors, RemoveExecutor
 from holon_actors.runtime.scheduler import Scheduler
 from holon_actors.runtime.stats import EngineStats
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.runtime.engine import Engine
 
-__all__ = ["EngineActor", "EngineSupervisor", "Execute", "GetStats"]
+__all__ = ["EngineActor", "EngineSupervisor", "Execute", "GetStats", "WatchFlows"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +52,14 @@ class GetStats(Request[EngineStats]):
     """Ask an engine's actor for its `EngineStats`."""
 
 
+@message(name="holon.engine.WatchFlows")
+class WatchFlows(Request[dict[str, Any]]):
+    """Ask an engine's actor for its name, its `EngineStats` and what is known of its flows.
+
+    The flows are measured from the first request on, until the requests stop; see `FlowWatch`.
+    """
+
+
 class EngineActor(Actor):
     """Represents the engine for other actors."""
 
@@ -65,8 +74,17 @@ class EngineActor(Actor):
                 return None
             case GetStats():
                 return self._engine.stats()
+            case WatchFlows():
+                return self._watch_flows()
             case _:
                 return self.unhandled(message)
+
+    def _watch_flows(self) -> dict[str, Any]:
+        engine = self._engine
+        if engine._flow_watch is None:
+            engine._flow_watch = FlowWatch(self.system.clock)
+        flows = engine._flow_watch.describe()
+        return {"name": engine.name, "stats": asdict(engine.stats()), "flows": flows}
 
     def _execute(self, request: Execute) -> None:
         # Deferred, so that this actor can take other requests while the flow runs.

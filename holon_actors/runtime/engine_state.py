@@ -51,6 +51,9 @@ class EngineState:
         self.scheduler: ActorRef[Any] | None = None
         self.waking = False  # the scheduler has an unread Wake
         self.held_by: Literal["rate", "admission"] | None = None
+        # Loop time. Each flow that begins at once moves it on by twice the time that it takes. Far
+        # ahead of the clock, flows go through the scheduler, as many in a row hold up the loop.
+        self.at_once_until = 0.0
         self.threads: dict[WorkerThread, None] = {}
         self.worker_pids: dict[int, None] = {}
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot

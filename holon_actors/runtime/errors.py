@@ -60,15 +60,16 @@ class EngineClosed(EngineError, RuntimeError):
 
 class EngineOverloaded(EngineError):
     """The queue is full and the flow was not accepted. Submit it again after `retry_after`
-    seconds.
+    seconds. `by_rate` is true if flows wait for the engine's `rate_limit`, and not for each other.
     """
 
-    def __init__(self, queue_size: int, retry_after: float) -> None:
+    def __init__(self, queue_size: int, retry_after: float, *, by_rate: bool = False) -> None:
         super().__init__(
             f"the queue is full ({queue_size} executions wait); retry after {retry_after:.2g} s"
         )
         self.queue_size = queue_size
         self.retry_after = retry_after
+        self.by_rate = by_rate
 
 
 class ExecutionTimeout(EngineError, TimeoutError):
@@ -113,7 +114,8 @@ class CpuTimeExceeded(EngineError):
 
 class FlowExited(EngineError):
     """The flow called `sys.exit()`, or raised SystemExit or KeyboardInterrupt. Its caller gets this
-    error instead, as either of the two would end the whole program.
+    error instead, as either of the two would end the whole program. Servers answer so too if the
+    flow raised CancelledError of its own.
 
     `code` is the exit code as given to `sys.exit()`; None for a KeyboardInterrupt. `__cause__` is
     the original exception.

@@ -19,6 +19,7 @@ from holon_actors.runtime.status import MOVES, Status
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.runtime.leases import SlotLease
+    from holon_actors.runtime.outside_waits import OutsideWait
     from holon_actors.runtime.trace import Trace
     from holon_actors.runtime.workload import Workload
 
@@ -106,7 +107,8 @@ class Execution(asyncio.Future[T]):
         # Submitted by a flow that runs in the same engine. It needs its own lease, as the parent
         # takes its slot back as soon as the child ends.
         self.nested = False
-        self.waits_for: tuple[Execution[Any], ...] = ()  # nested executions that this one waits for
+        # The nested executions that this one waits for, and waits outside of the engine.
+        self.waits_for: tuple[Execution[Any] | OutsideWait, ...] = ()
         self.waiters: tuple[Execution[Any], ...] = ()  # executions that wait for this one
         self.lease: SlotLease[Execution[Any]] | None = None  # of the current attempt
         self.stop: Callable[[], object] | None = None  # ends the current attempt, where possible

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Executor"]
 
+_STOPPED = "it was stopped"  # why an execution has lost its executor
+
 
 class Executor(Actor):
     """Runs executions, one lease at a time."""
@@ -50,6 +52,8 @@ class Executor(Actor):
         if type(message) is not RunLease:
             raise TypeError(f"an executor takes Run messages, not {message!r}")
         self._lease = lease = message.lease
+        if message.begun is not None:
+            return self._supervise(lease, message.begun)
         if not lease.jobs:  # taken back before the message arrived
             self._finished(lease, 0)
             return None
@@ -61,13 +65,14 @@ class Executor(Actor):
 
     def stopped(self) -> Awaitable[None]:
         """Clean up after a stop or kill."""
-        return self._clean_up("it was stopped")
+        return self._clean_up(_STOPPED)
 
     async def _clean_up(self, reason: str) -> None:
         """End the thread and the process, and settle the current lease."""
         thread, slot, engine_state = self._thread, self._slot, self._engine_state
         # The next lease may be in a message that is still unread; none of its executions has
         # started.
+        unread = self._lease is None
         lease = self._lease or engine_state.executor_pool.assigned.get(self.ref)
         self._thread = self._slot = self._lease = None
         engine_state.executor_pool.leave(self.ref)
@@ -79,6 +84,8 @@ class Executor(Actor):
             await slot.close()
         if lease is None:
             return
+        if unread and lease.owner is not None and lease.owner.stop is not None:
+            lease.owner.stop()  # it began before this executor had the lease
         if lease_done is None:
             engine_state.recover(lease, self.ref.path, reason)
         else:
@@ -137,6 +144,16 @@ class Executor(Actor):
             except KeyboardInterrupt as error:  # a Ctrl-C: the task has ended the program already
                 outcome = False, error
             engine_state.settle(execution, *outcome)
+        self._finished(lease, 1)
+
+    async def _supervise(self, lease: AnyLease, task: asyncio.Task[None]) -> None:
+        """Wait for a flow that began before this executor had the lease."""
+        try:
+            await asyncio.wait((task,))
+        except asyncio.CancelledError:  # this executor was killed, and the outcome is decided
+            self._engine_state.recover_jobs(lease, self.ref.path, _STOPPED)
+            task.cancel()
+            raise
         self._finished(lease, 1)
 
     async def _run_in_thread(self, lease: AnyLease) -> None:

@@ -4,6 +4,7 @@ copied.
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass
 from typing import Any
 
@@ -27,6 +28,7 @@ class RunLease:
     """To an executor: run the jobs of this lease."""
 
     lease: AnyLease
+    begun: asyncio.Task[None] | None = None  # of the first job, if it runs already
 
 
 @dataclass(slots=True)

@@ -2,11 +2,11 @@
 
 - A child inherits the remaining time of its parent, and therefore never outlives the parent's
   caller.
-- Only the outermost execution is retried. With three retries for parent and child alike, three
-  layers would make 64 calls of one.
+- Only the outermost execution is retried, also if the others run on other nodes. With three retries
+  for parent and child alike, three layers would make 64 calls of one.
 - A parent holds no slot while waiting for its children (see `Workload.wait_begins`), so any depth
   of nesting completes with a single slot. The rule includes parents that were cancelled or timed
-  out, as they may be cleaning up.
+  out, as they may be cleaning up. For waits outside of the engine see `outside_waits.py`.
 
 The current execution is a context variable. asyncio copies the variable to new tasks, and the
 engine to its worker threads. A worker process gets only the remaining time, as the engine is in
@@ -21,7 +21,13 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
 
-__all__ = ["current_execution", "inherit", "inherited_deadline", "time_remaining"]
+__all__ = [
+    "current_execution",
+    "inherit",
+    "inherited_deadline",
+    "retried_elsewhere",
+    "time_remaining",
+]
 
 # The execution whose flow is running in this context.
 current_execution: ContextVar[Execution[Any] | None] = ContextVar(
@@ -30,6 +36,9 @@ current_execution: ContextVar[Execution[Any] | None] = ContextVar(
 
 # The deadline of work from another process or host, on this process's monotonic clock.
 inherited_deadline: ContextVar[float | None] = ContextVar("holon_inherited_deadline", default=None)
+
+# True for work from another process or host that is retried there.
+retried_elsewhere: ContextVar[bool] = ContextVar("holon_retried_elsewhere", default=False)
 
 
 def time_remaining(now: float) -> float | None:

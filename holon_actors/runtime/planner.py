@@ -83,8 +83,11 @@ class Planner(Generic[J]):
         # that fit into free slots are in the queue only until the next plan.
         waiting += sum(len(lease.jobs) - (lease.owner is None) for lease in leases if lease.jobs)
         if waiting >= self._queue_size + leases.free:
+            bucket = self._bucket
             raise EngineOverloaded(
-                self._queue_size, self._completion_rate.retry_after_s(waiting, now)
+                self._queue_size,
+                self._completion_rate.retry_after_s(waiting, now),
+                by_rate=bucket is not None and bucket.wait_s(now) > 0,
             )
 
     def plan(self, now: float, over_limit: bool) -> Plan[J]:
@@ -111,6 +114,13 @@ class Planner(Generic[J]):
             queue.pop()
             plan.grants.append(self._grant(job, now))
         return plan
+
+    @property
+    def is_open(self) -> bool:
+        """True if a new job could start without a plan: there is a free slot, no job waits, and
+        the starts are not limited.
+        """
+        return self._bucket is None and not len(self.queue) and self.leases.free > 0
 
     def _grant(self, job: J, now: float) -> SlotLease[J]:
         isolation = job.isolation
@@ -179,6 +189,12 @@ class Planner(Generic[J]):
             self.leases.release(lease)
         if ended:
             self._completion_rate.note(ended, now)
+
+    def finish_single(self, lease: SlotLease[J], now: float) -> None:
+        """End a lease that was granted without a plan, after its only job."""
+        if lease.state != "waiting":
+            self.leases.release(lease)
+        self._completion_rate.note(1, now)
 
     def _resize(self, isolation: str, took_s: float, unfinished: int) -> None:
         limit = self._slice_limit[isolation]

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from holon_actors.errors import ConfigError
 from holon_actors.runtime.options import check_number
-from holon_actors.runtime.units import parse_duration, parse_size
+from holon_actors.typed_values.units import parse_duration, parse_size
 
 __all__ = ["ResourceGate", "ResourceLimits", "Usage", "UsageProbe"]
 

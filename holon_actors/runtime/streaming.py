@@ -21,7 +21,7 @@ from holon_actors.runtime.execution import Execution
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
 
-__all__ = ["stream", "submit_stream"]
+__all__ = ["is_generator", "stream", "submit_stream"]
 
 _AHEAD = 16  # items that a flow may be ahead of its reader
 
@@ -128,6 +128,14 @@ async def stream(
     finally:
         items.close()
         execution.cancel()
+
+
+def is_generator(flow: Flow[Any, Any]) -> bool:
+    """Return whether the flow ends in a generator function, so that it has items and no result."""
+    body = outcome_of(flow).body
+    return _is_async_generator(flow) or (
+        isinstance(body, FunctionBody) and inspect.isgeneratorfunction(body.function)
+    )
 
 
 def _is_async_generator(streamed: Flow[Any, Any]) -> bool:

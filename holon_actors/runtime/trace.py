@@ -15,11 +15,14 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from holon_actors.deprecation import deprecated
 from holon_actors.flows.probe import active_probe
+from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
 
 __all__ = ["Span", "SpanRecorder", "Trace"]
+
+_STRIDE = 0x9E3779B97F4A7C15  # odd, so that no two spans of a trace get the same id
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,13 +43,16 @@ class Span:
 class Trace:
     """The spans of one execution, in the order in which they ended."""
 
-    __slots__ = ("_spans", "flow", "submitted_ns")
+    __slots__ = ("_above", "_seed", "_spans", "flow", "submitted_ns")
 
     def __init__(self, flow: str, wall_ns: Callable[[], int] = time.time_ns) -> None:
         self.flow = flow
         # Wall time, used only as the origin of exported spans.
         self.submitted_ns = wall_ns()
         self._spans: list[Span] = []
+        # Of a trace that goes on elsewhere: what it belongs to, and where its ids begin.
+        self._above: TraceContext | None = None
+        self._seed = 0
 
     @property
     def spans(self) -> tuple[Span, ...]:
@@ -58,6 +64,29 @@ class Trace:
 
     def __len__(self) -> int:
         return len(self._spans)
+
+    def _begin_global(self, above: TraceContext, seed: int) -> None:
+        """Give each span an id for other hosts, so that what a node calls there is below it."""
+        self._above, self._seed = above, seed
+
+    def _parts(self) -> tuple[str, str, str, str, int] | None:
+        """Return what a worker process needs to go on with the trace, in built-in types. Its spans
+        get the ids there that they have here after `_add_from`.
+        """
+        above = self._above
+        if above is None:
+            return None
+        seed = self._seed + self._next_id() * _STRIDE
+        return above.trace_id, above.span_id, above.state, above.baggage, seed
+
+    def _context_of(self, span_id: int) -> TraceContext:
+        """Return the context of a span. Needs `_begin_global`."""
+        above = self._above
+        assert above is not None
+        own = (self._seed + (span_id + 1) * _STRIDE) % 2**64 or 1
+        return TraceContext(
+            above.trace_id, f"{own:016x}", above.sampled, above.state, above.baggage
+        )
 
     def _add(self, span: Span) -> None:
         """Append a span of this process. The span's id must be `_next_id()` or higher."""
@@ -112,12 +141,13 @@ class Trace:
 class _OpenSpan:
     """A span that has not ended."""
 
-    __slots__ = ("enclosing", "id", "start")
+    __slots__ = ("enclosing", "id", "outer", "start")
 
     def __init__(self, number: int, start: float, enclosing: _OpenSpan | None) -> None:
         self.id = number
         self.start = start
         self.enclosing = enclosing
+        self.outer: TraceContext | None = None  # `current_trace` before the span, if it changed
 
 
 _innermost: ContextVar[_OpenSpan | None] = ContextVar("holon_open_span", default=None)
@@ -149,7 +179,11 @@ class SpanRecorder:
         """Open a span for a node."""
         number = self._next_id
         self._next_id = number + 1
-        _innermost.set(_OpenSpan(number, self._clock() - self._origin, _innermost.get()))
+        span = _OpenSpan(number, self._clock() - self._origin, _innermost.get())
+        _innermost.set(span)
+        if self._trace._above is not None:
+            span.outer = current_trace.get()
+            current_trace.set(self._trace._context_of(number))
         return value
 
     def exit(self, path: str, flow: Flow[Any, Any], result: Any) -> None:
@@ -165,6 +199,8 @@ class SpanRecorder:
         assert span is not None
         enclosing = span.enclosing
         _innermost.set(enclosing)
+        if self._trace._above is not None:
+            current_trace.set(span.outer)
         self._trace._add(
             Span(
                 id=span.id,

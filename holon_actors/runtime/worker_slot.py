@@ -40,6 +40,7 @@ from holon_actors.runtime.errors import (
 )
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.flow_codes import FlowCodes
+from holon_actors.runtime.node_timings import NodeTimings
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 
 if TYPE_CHECKING:
@@ -96,6 +97,8 @@ class WorkerSlot:
             memory_bytes=None if limits is None else limits.memory_bytes,
             cpu_time_s=None if limits is None else limits.cpu_time_s,
             variables=packed_variables(execution.context),
+            summed=isinstance(execution.trace, NodeTimings),
+            trace=None if execution.trace is None else execution.trace._parts(),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:
@@ -259,13 +262,13 @@ def _rebuilt(flow: str, pid: int, reply: WorkerReply) -> BaseException:
 def _rss(pid: int) -> int:
     try:
         return int(psutil.Process(pid).memory_info().rss)
-    except psutil.NoSuchProcess:
+    except psutil.Error:
         return 0
 
 
 def _cpu_s(pid: int) -> float:
     try:
         times = psutil.Process(pid).cpu_times()
-    except psutil.NoSuchProcess:
+    except psutil.Error:
         return 0.0
     return float(times.user + times.system)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections import deque
 from collections.abc import Callable
 from typing import Any
 
@@ -16,6 +17,7 @@ from holon_actors.interrupts import EXITS
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WorkerCrashed, annotate
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
+from holon_actors.runtime.outside_waits import OutsideWait
 from holon_actors.runtime.planner import Planner
 from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
 from holon_actors.runtime.stats import Counters
@@ -49,6 +51,8 @@ class Workload:
         self.retrying: dict[Execution[Any], None] = {}
         # The leases of parents that wait for nested executions.
         self.suspended: dict[SlotLease[Execution[Any]], None] = {}
+        # Waits that are over, of flows that need a slot to go on. They come before the queue.
+        self._returning: deque[tuple[Execution[Any], OutsideWait]] = deque()
         self.idle = asyncio.Event()
         self.idle.set()
         self._wake = wake
@@ -60,16 +64,24 @@ class Workload:
 
     def accept(self, execution: Execution[Any], now: float) -> None:
         """Queue a new execution."""
+        self.enter(execution, now)
+        self.planner.queue.push(execution, execution.level, now)
+        self.watch_deadline(execution)
+        self._wake()
+
+    def enter(self, execution: Execution[Any], now: float) -> None:
+        """Count a new execution, which the caller queues or starts."""
         self.counters.submitted += 1
         if not self.live:
             self.idle.clear()
         self.live[execution] = None
-        self.planner.queue.push(execution, execution.level, now)
-        if execution.deadline is not None:
-            execution.timer = self.loop.call_at(execution.deadline, self.expired, execution)
         if self._ledger is not None:
             self._ledger.note_start(now)
-        self._wake()
+
+    def watch_deadline(self, execution: Execution[Any]) -> None:
+        """Have the execution expire at its deadline, if it has one."""
+        if execution.deadline is not None:
+            execution.timer = self.loop.call_at(execution.deadline, self.expired, execution)
 
     # --- the outcome of an attempt ---
 
@@ -216,7 +228,7 @@ class Workload:
 
     # --- nested executions ---
 
-    def wait_begins(self, parent: Execution[Any], child: Execution[Any]) -> None:
+    def wait_begins(self, parent: Execution[Any], child: Execution[Any] | OutsideWait) -> None:
         """Free the slot of `parent` until all the executions that it waits for have ended."""
         lease = parent.lease
         if lease is None or child.done() or child in parent.waits_for:
@@ -227,9 +239,9 @@ class Workload:
             self.planner.leases.suspend(lease)
             self.suspended[lease] = None
             self.planner.reclaim(lease)
-            self._wake()
+            self._slot_is_free()
 
-    def wait_ends(self, parent: Execution[Any], child: Execution[Any]) -> None:
+    def wait_ends(self, parent: Execution[Any], child: Execution[Any] | OutsideWait) -> None:
         """Note that `child` has ended or `parent` no longer waits for it. If `parent` waits for no
         other child, `parent` takes its slot back.
         """
@@ -243,10 +255,42 @@ class Workload:
             if parent.withdrawn:
                 lease.state = "abandoned"
 
+    async def wait_for_slot(self, parent: Execution[Any], wait: OutsideWait) -> None:
+        """End a wait for something outside of the engine. Returns once `parent` has a slot, or
+        waits for something else. A parent that was cancelled has its slot at once, to clean up.
+        """
+        lease = parent.lease
+        needs_slot = lease is not None and lease.state == "waiting" and parent.waits_for == (wait,)
+        try:
+            if needs_slot and not parent.withdrawn and not self.planner.leases.free:
+                wait.slot = self.loop.create_future()
+                self._returning.append((parent, wait))
+                await wait.slot
+        finally:
+            if wait in parent.waits_for:  # else it has its slot, or was begun anew meanwhile
+                self.wait_ends(parent, wait)
+
+    def _slot_is_free(self) -> None:
+        """Give free slots to flows that have begun, then to those in the queue."""
+        while self._returning and self.planner.leases.free:
+            parent, wait = self._returning.popleft()
+            assert wait.slot is not None
+            if not wait.slot.done():  # it was not cancelled
+                self.wait_ends(parent, wait)
+                wait.slot.set_result(None)
+        self._wake()
+
     # --- leases ---
 
     def finish(self, lease: SlotLease[Execution[Any]], ended: int) -> None:
-        """End a lease that an executor has finished."""
+        """End a lease that an executor has finished, and plan again."""
         self.suspended.pop(lease, None)
         self.planner.finish(lease, ended, self.loop.time())
-        self._wake()
+        self._slot_is_free()
+
+    def finish_first_step(self, lease: SlotLease[Execution[Any]], now: float) -> None:
+        """End a lease whose only execution no executor had. Usually nobody waits for its slot."""
+        self.suspended.pop(lease, None)
+        self.planner.finish_single(lease, now)
+        if self._returning or len(self.planner.queue):
+            self._slot_is_free()

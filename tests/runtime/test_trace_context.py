@@ -50,3 +50,18 @@ def test_a_malformed_header_is_dropped(header: str) -> None:
 def test_an_overlong_state_is_dropped_alone() -> None:
     context = TraceContext.parse(f"00-{TRACE}-{SPAN}-00", "x" * 513)
     assert context == TraceContext(TRACE, SPAN, False, "")
+
+
+@pytest.mark.parametrize("text", ["a=1\r\nCookie: b", "a=\u00e4", "a=\0"])
+def test_what_no_header_may_have_is_not_passed_on(text: str) -> None:
+    header = f"00-{TRACE}-{SPAN}-01"
+    context = TraceContext.parse(header, text, text)
+    assert context is not None
+    assert context.headers() == {"traceparent": header}
+
+
+def test_too_much_baggage_loses_its_last_entries_whole() -> None:
+    entries = [f"k{number}={'v' * 1_000}" for number in range(6)]
+    context = TraceContext.parse(f"00-{TRACE}-{SPAN}-01", baggage=",".join(entries))
+    assert context is not None
+    assert context.child(random.Random(1)).baggage == ",".join(entries[:4])

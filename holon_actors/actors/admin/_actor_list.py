@@ -12,7 +12,9 @@ from typing import Any
 
 from holon_actors.actors.admin.messages import ActorPage, ActorRow
 from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._holding import is_held
 from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
+from holon_actors.actors.kernel._state import State
 
 __all__ = ["SORTS", "Picker", "kind_of", "row_of", "walk"]
 
@@ -100,7 +102,7 @@ def row_of(cell: Cell, now: float) -> ActorRow:
     return ActorRow(
         path=cell.path,
         kind=kind_of(cell),
-        state=cell._state.value,
+        state="paused" if is_held(cell) and cell._state is State.RUNNING else cell._state.value,
         mailbox_depth=cell.depth,
         processed=cell._processed,
         restarts=0 if rare is None else rare.restarts,

@@ -1,14 +1,13 @@
 """Builds messages from JSON text: `{"type": "Deposit", "amount": 5}` becomes a `Deposit`.
 
 Only classes on the allow-list of the wire codec can be built. "type" is the wire name of a class,
-or the last part of the wire name if that is unique. Pydantic checks the fields against their type
-hints in its lax mode, and unknown fields are refused. JSON without "type" is passed on as a plain
+or the last part of the wire name if that is unique. The fields are checked by their type hints, as
+the input of flows is, and unknown fields are refused. JSON without "type" is passed on as a plain
 value.
 """
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable
 from dataclasses import MISSING, Field, fields, is_dataclass
 from typing import Any, get_origin
@@ -17,6 +16,9 @@ from holon_transports.codec.registry import REGISTRY, Registry
 
 from holon_actors.actors.admin.errors import MessageRejected
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.typed_values.from_json import from_json
+from holon_actors.typed_values.hints import resolved_hints
+from holon_actors.typed_values.json_values import exact_value, without_marks
 
 __all__ = ["message_from"]
 
@@ -35,11 +37,12 @@ def message_from(text: str, to_ref: ToRef, *, near: str = "", registry: Registry
     if len(text) > _TEXT_MAX:
         raise MessageRejected(f"the message is longer than {_TEXT_MAX} characters")
     try:
-        value = json.loads(text)
+        value = exact_value(text)
+        if not isinstance(value, dict) or "type" not in value:
+            return without_marks(value)
     except (ValueError, RecursionError) as error:
         raise MessageRejected(f"the message is not JSON: {error}") from None
-    if not isinstance(value, dict) or "type" not in value:
-        return value
+    value = {without_marks(name): item for name, item in value.items()}
     kind = value.pop("type")
     if not isinstance(kind, str):
         raise MessageRejected(f'"type" is the name of a message class, not {kind!r}')
@@ -76,7 +79,7 @@ def _make(cls: type, given: dict[str, Any], to_ref: ToRef) -> Any:
         raise MessageRejected(f"{cls.__name__} is no message class with fields")
     accepted = {each.name: each for each in fields(cls) if each.init}
     _check_names(cls, given, accepted)
-    hints = _hints(cls)
+    hints = resolved_hints(cls)
     values = {
         name: _value(cls, name, hints.get(name, Any), item, to_ref) for name, item in given.items()
     }
@@ -100,60 +103,32 @@ def _check_names(cls: type, given: Iterable[str], accepted: dict[str, Field[Any]
         raise MessageRejected(f"{cls.__name__} needs {_listed(missing)}")
 
 
-def _hints(cls: type) -> dict[str, Any]:
-    import typing  # noqa: PLC0415  # only deliveries pay for the import
-
-    try:
-        return typing.get_type_hints(cls)
-    except Exception:  # noqa: BLE001  # a hint that cannot be resolved checks nothing
-        return {}
-
-
 def _value(cls: type, field: str, hint: Any, given: Any, to_ref: ToRef) -> Any:
     if isinstance(given, str) and (get_origin(hint) or hint) is ActorRef:
         try:
             return to_ref(given)
         except ValueError as error:
             raise MessageRejected(f"{cls.__name__}.{field}: {error}") from None
-    from pydantic import (  # noqa: PLC0415  # takes a while to import
-        ConfigDict,
-        PydanticUserError,
-        TypeAdapter,
-        ValidationError,
-    )
-
     try:
-        adapter: TypeAdapter[Any] = TypeAdapter(hint, config=_config(hint, ConfigDict))
-        return adapter.validate_python(given)
-    except ValidationError as error:
+        return from_json(hint, given)
+    except Exception as error:  # noqa: BLE001  # as above
         raise MessageRejected(f"{cls.__name__}.{field}: {_first_reason(error)}") from None
-    except (PydanticUserError, TypeError, NameError) as error:
-        raise MessageRejected(f"{cls.__name__}.{field}: cannot be given here: {error}") from None
-
-
-def _config(hint: Any, config: Any) -> Any:
-    """Return the pydantic settings for a type hint.
-
-    Pydantic checks arbitrary classes by `isinstance`. Classes with settings of their own keep them.
-    """
-    own = is_dataclass(hint) or hasattr(hint, "model_validate") or hasattr(hint, "__total__")
-    return None if own else config(arbitrary_types_allowed=True)
 
 
 def _of_model(cls: Any, given: dict[str, Any]) -> Any:
-    from pydantic import ValidationError  # noqa: PLC0415  # as above
-
     aliases = {each.alias for each in cls.model_fields.values() if each.alias}
     unknown = [name for name in given if name not in cls.model_fields and name not in aliases]
     if unknown and cls.model_config.get("extra") != "allow":
         raise MessageRejected(f"{cls.__name__} has no field {_listed(unknown)}")
     try:
-        return cls.model_validate(given)
-    except ValidationError as error:
+        return from_json(cls, given)
+    except Exception as error:  # noqa: BLE001  # as above
         raise MessageRejected(f"{cls.__name__}: {_first_reason(error)}") from None
 
 
 def _first_reason(error: Any) -> str:
+    if not hasattr(error, "errors"):  # it is not pydantic's
+        return f"{type(error).__name__}: {error}"
     first = error.errors(include_url=False, include_context=False)[0]
     inner = ".".join(str(part) for part in first["loc"])
     return f"{inner}: {first['msg']}" if inner else str(first["msg"])

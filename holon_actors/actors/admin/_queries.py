@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -37,7 +37,7 @@ from holon_actors.actors.kernel._inspect import current_message
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["QueryHandler"]
+__all__ = ["QueryHandler", "attempt", "not_found"]
 
 # Actors that a walk visits before it yields to the event loop.
 _SLICE = 2_000
@@ -109,17 +109,8 @@ class QueryHandler:
             message="" if message is None else type(message).__name__,
             seconds=max(0.0, system.clock() - dispatcher.now),
             stack=_stacks.of_loop(dispatcher._thread),
-            answer=self._try_answer(request),
+            answer=attempt(self.answer, request),
         )
-
-    def _try_answer(self, request: Any) -> Any:
-        """Answer while other threads may change the data. Tries again a few times after errors."""
-        for _ in range(3):
-            try:
-                return self.answer(request)
-            except (RuntimeError, AttributeError, LookupError, TypeError, ValueError):
-                continue
-        return None
 
     def tops(self, path: str) -> list[Cell]:
         """Return the actor at a path, or the top-level actors if the path is a root of the tree."""
@@ -165,6 +156,18 @@ class QueryHandler:
             return not_found(path)
         cell = tops[0]
         return detail_of(cell, self._system.clock(), self._history.last_failure(cell.path))
+
+
+def attempt(answer: Callable[[Any], Any], request: Any) -> Any:
+    """Answer while other threads may change the data. Tries again a few times after errors. Returns
+    None if that does not help.
+    """
+    for _ in range(3):
+        try:
+            return answer(request)
+        except (RuntimeError, AttributeError, LookupError, TypeError, ValueError):
+            continue
+    return None
 
 
 def not_found(path: str) -> Refused:

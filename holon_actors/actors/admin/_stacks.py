@@ -23,6 +23,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._tasks import BeginsFirst
+from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.actors.kernel.ref import ActorRef
 
 __all__ = [
@@ -67,6 +68,7 @@ _CALLERS = frozenset(
 _DRIVERS: dict[CodeType, str] = {
     Dispatcher.watched.__code__: "awaitable",
     _tasks._SpareTask._continue.__code__: "work",
+    steps_in.__code__: "work",
 }
 
 

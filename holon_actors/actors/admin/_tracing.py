@@ -1,7 +1,7 @@
 """Records the messages that some actors handle and send, for `holon trace`.
 
-The kernel has one hook for this, as trio has its `Instrument`: while `SystemBase._instrument` is
-set, the kernel calls it with the cell of each actor that is built. The tracer then changes the
+The kernel has one hook for this, as trio has its `Instrument`: the kernel calls
+`SystemBase._instruments` with the cell of each actor that is built. The tracer then changes the
 actors that a trace covers in two places, and restores them when the trace ends:
 
 - `cell._handler`, which the dispatcher calls with each message, is wrapped in a `_Handler`.
@@ -23,8 +23,8 @@ from holon_actors.actors.admin._plain import in_words
 from holon_actors.actors.admin._trace_buffer import Seen, TraceBuffer
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.events import DeadLetter, Subscription
-from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal
 
@@ -54,7 +54,8 @@ class Tracer:
     def begin(self, trace: TraceBuffer, tops: list[Cell]) -> None:
         """Trace `tops`, all actors below them, and actors spawned later under the trace's path."""
         self.traces = (*self.traces, trace)
-        self._system._instrument = self._attach
+        if len(self.traces) == 1:
+            self._system._instruments = (*self._system._instruments, self._attach)
         if self._letters is None:
             self._letters = self._system.events.subscribe(DeadLetter, self._on_letter)
         for top in tops:
@@ -69,7 +70,8 @@ class Tracer:
                 del self._cells[cell]
                 _restore(cell)
         if not self.traces and self._letters is not None:
-            self._system._instrument = None
+            others = (each for each in self._system._instruments if each != self._attach)
+            self._system._instruments = tuple(others)
             self._letters.cancel()
             self._letters = None
 

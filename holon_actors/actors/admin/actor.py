@@ -14,7 +14,9 @@ from typing import Any
 
 from holon_actors.actors.admin import _control
 from holon_actors.actors.admin._history import EventHistory
+from holon_actors.actors.admin._live_view import LIVE, LiveView
 from holon_actors.actors.admin._local_server import LocalServer
+from holon_actors.actors.admin._pausing import PAUSING, Pausing
 from holon_actors.actors.admin._queries import QueryHandler, not_found
 from holon_actors.actors.admin._trace_buffer import TraceBuffer
 from holon_actors.actors.admin._tracing import Tracer
@@ -57,6 +59,8 @@ class Admin(Actor):
     def __init__(self, local: bool) -> None:
         self._history = EventHistory(self.system.clock)
         self._queries = QueryHandler(self.system, self._history)
+        self._live = LiveView(self.system, self._queries, keep_log=local)
+        self._pausing = Pausing(self.system, self._queries)
         self._tracer = Tracer(self.system)
         self._trace_number = 0
         self._running = 0
@@ -74,7 +78,7 @@ class Admin(Actor):
         system = self.system
         self._place = place = Place(os.getpid())
         self._server = LocalServer(
-            place.socket, system.loop, self._answer_local, self._queries.answer_blocked
+            place.socket, system.loop, self._answer_local, self._live.answer_blocked
         )
         place.announce(system.name, os.getpid(), system.endpoint)
 
@@ -82,6 +86,8 @@ class Admin(Actor):
         for trace in self._tracer.traces:
             self._tracer.end(trace)
         self._subscription.cancel()
+        self._live.close()
+        self._pausing.close()
         if self._server is not None:
             await self._server.close()
         if self._place is not None:
@@ -103,6 +109,10 @@ class Admin(Actor):
                 return self._run(_control.deliver(self.system, self._queries, message))
             case StopActor():
                 return self._run(_control.stop(self._queries, message))
+            case _ if isinstance(message, LIVE):
+                return self._run(self._live.answer(message))
+            case _ if isinstance(message, PAUSING):
+                return self._run(self._pausing.answer(message))
             case StartTrace(path=path):
                 return self._start_trace(path)
             case ReadTrace(trace=number) | StopTrace(trace=number):

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors._platform import RealPlatform
 from holon_actors.actors.admin.actor import Admin
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["install"]
+__all__ = ["admin_of", "install"]
 
 _VISIBLE = ("tcp://", "ipc://")
 
@@ -27,3 +29,15 @@ def install(system: ActorSystem) -> None:
     visible = system.bind is not None and system.bind.startswith(_VISIBLE)
     wanted = bool(system.attach) or os.environ.get("HOLON_ATTACH") == "1"
     system._spawn_own(Admin, real and (visible or wanted), name="admin")
+
+
+def admin_of(system: ActorSystem) -> ActorRef[Any]:
+    """Return the `/system/admin` of a system of this process, which is started if need be. Raises
+    `ConfigError` if the system lets nobody attach.
+    """
+    admin = system.lookup("/system/admin")
+    if admin is not None:
+        return admin
+    if system.attach is False:  # other nodes could reach the actor, too
+        raise ConfigError(f"{system.name} has attach=False, which keeps everybody out")
+    return system._spawn_own(Admin, False, name="admin")

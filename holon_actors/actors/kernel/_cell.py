@@ -26,14 +26,15 @@ from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._backpressure import admit_senders, wait_for_room
 from holon_actors.actors.kernel._cell_base import CellBase
 from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
-from holon_actors.actors.kernel._gate import BUSY, CONTROL, PAUSED, SIGNALS
+from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, SIGNALS
 from holon_actors.actors.kernel._handling import conclude, failed
 from holon_actors.actors.kernel._inspect import doing, note_backlog, watch_depth
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import reject_late
 from holon_actors.actors.kernel._thread_asks import AskFuture, limit_ask, post_ask, wait_for_answer
 from holon_actors.actors.kernel.construction import release_loop
-from holon_actors.actors.kernel.mailbox import Envelope, QueueBase, put_marker
+from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import QueueBase, put_marker
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
@@ -142,13 +143,16 @@ class Cell(CellBase):
             await wait_for_room(self)
             queue = self._queue  # None if the actor has ended
             # Another thread may have taken the room since then, so `append` can still refuse.
-            if queue is not None and queue.append((message, sender, None)) is None:
+            if queue is not None and queue.append(self._envelope(message, sender)) is None:
                 self._schedule()
                 return None
         if not self.is_alive:
             raise self._ended_error()
         self.tell(message, sender)
         return None
+
+    def _envelope(self, message: Any, sender: ActorRef[Any] | None) -> Any:
+        return message, sender, None
 
     def stop(self, *, drain: bool = False) -> None:
         if drain:
@@ -266,7 +270,7 @@ class Cell(CellBase):
         if self._gate & CONTROL:
             self._gate &= ~CONTROL
             _lifecycle.advance(self)
-        if self._gate & SIGNALS and not self._gate & (BUSY | CONTROL | PAUSED):
+        if self._gate & SIGNALS and not self._gate & (BUSY | CONTROL | CLOSED):
             self._handle_signal()
         elif self._queue:
             note_backlog(self, self._queue)
@@ -329,7 +333,7 @@ class Cell(CellBase):
         gate = self._gate
         if gate & BUSY:
             return
-        if gate & CONTROL or (not gate & PAUSED and (gate & SIGNALS or self._queue)):
+        if gate & CONTROL or (not gate & CLOSED and (gate & SIGNALS or self._queue)):
             self._schedule()
 
     def end_batch(self) -> None:

@@ -1,6 +1,6 @@
 """The dispatcher: a queue of ready actors, which get their turns on the event loop.
 
-One callback of the event loop gives turns to several actors. It ends after `_TURN_S` even if more
+One callback of the event loop gives turns to several actors. It ends after `TURN_S` even if more
 actors are ready, so that sockets, timers and tasks are served. `now` is the time when the clock was
 last read, at most one actor's turn ago: reading an attribute is cheaper than reading the clock.
 
@@ -22,22 +22,24 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.kernel._enqueue import take_first
 from holon_actors.actors.kernel._gate import BATCH, BUSY, EXITS
 from holon_actors.actors.kernel._handling import conclude, failed
-from holon_actors.actors.kernel.mailbox import Envelope, opened
+from holon_actors.actors.kernel.envelopes import Envelope, enveloped
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel._meter import HandlerTimes
     from holon_actors.actors.kernel._watchdog import Watchdog
+    from holon_actors.tracer import Tracer
 
-__all__ = ["Dispatcher"]
+__all__ = ["RUN_NOW", "TURN_S", "Dispatcher"]
 
 T = TypeVar("T")
 
 # Seconds. A longer time delays timers and sockets. A shorter one has the event loop's own cost more
 # often.
-_TURN_S = 0.01
+TURN_S = 0.01
 
 # The number of asks that may be handled without a turn, between two callbacks of the event loop.
-_RUN_NOW = 16
+RUN_NOW = 16
 
 
 class Dispatcher:
@@ -59,6 +61,8 @@ class Dispatcher:
         "lock",
         "now",
         "ready",
+        "times",
+        "tracer",
         "turns",
     )
 
@@ -82,11 +86,13 @@ class Dispatcher:
         self._report_slow = report_slow
         self._watchdog = watchdog
         self._thread = threading.get_ident()
-        self._run_now_left = _RUN_NOW
+        self._run_now_left = RUN_NOW
         self._reported_at = 0.0  # when a slow step was last reported
         self.ready: deque[Cell] = deque()
         self.awake = False  # the event loop will call `_turn`
         self.turns = 0
+        self.tracer: Tracer | None = None  # while traces are recorded, see `_observed`
+        self.times: HandlerTimes | None = None  # see `_observed.measure`
         # Held while queues are made or removed, as any thread may do so.
         self.lock = threading.Lock()
         self.current: Cell | None = None
@@ -137,13 +143,13 @@ class Dispatcher:
                 self.wake()
 
     def _run_ready(self) -> None:
-        self._run_now_left = _RUN_NOW
+        self._run_now_left = RUN_NOW
         ready = self.ready
         clock = self.clock
         slow_s = self._slow_s
         run = self._run
         now = self.now = clock()
-        end = now + _TURN_S
+        end = now + TURN_S
         while ready:
             self.current = cell = ready.popleft()
             messages = run(cell)
@@ -207,7 +213,7 @@ class Dispatcher:
             return 0
         cell._current = item
         cell._processed += 1
-        message, sender, answer = opened(item)
+        message, sender, answer = enveloped(item)
         try:
             result = cell.handler()(message, sender)
             if result is not None or answer is not None:

@@ -16,7 +16,7 @@ from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._gate import BUSY, EXITS
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
-from holon_actors.actors.kernel.mailbox import Envelope, is_marker, opened
+from holon_actors.actors.kernel.envelopes import Envelope, enveloped, is_marker
 from holon_actors.actors.kernel.reasons import KILLED
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ def conclude(cell: Cell, item: Any, result: Any) -> None:
         # The task clears the cell's fields itself when it ends, so it needs no callback.
         cell._task = cell.system._handlers.start(_drive(cell, item, result))
     else:
-        reply(cell, opened(item), result)
+        reply(cell, enveloped(item), result)
 
 
 def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
@@ -54,23 +54,26 @@ def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
 
 async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
     """Finish a waiting handler, then handle further messages while the gate allows it."""
-    envelope = opened(item)
+    envelope = enveloped(item)
     error: BaseException | None = None
     cell._task = asyncio.current_task()
     try:
-        reply(cell, envelope, await cell._dispatcher.watched(cell, awaitable))
+        dispatcher = cell._dispatcher
+        reply(cell, envelope, await dispatcher.watched(cell, awaitable))
         queue = cell._queue
-        for _ in range(cell._dispatcher.batch):
+        for _ in range(dispatcher.batch):
             if cell._gate != BUSY or not queue:
                 break
             cell._current = item = queue.popleft()
-            envelope = opened(item)
-            cell._began = cell._dispatcher.clock()
+            envelope = enveloped(item)
+            cell._began = dispatcher.clock()
             cell._processed += 1
             message, sender, answer = envelope
             result = cell.handler()(message, sender)
             if result is not None and hasattr(result, "__await__"):
-                result = await cell._dispatcher.watched(cell, result)
+                result = await dispatcher.watched(cell, result)
+            elif dispatcher.times is not None:
+                dispatcher.times.note(cell._cls, 1, dispatcher.clock() - cell._began)
             if answer is not None:
                 reply(cell, envelope, result)
     except asyncio.CancelledError as cancelled:
@@ -83,7 +86,8 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
         try:
             failed(cell, envelope, error)
         finally:
-            cell._current = None
+            if not cell._gate & BUSY:  # else a message of a trace, which has begun to wait
+                cell._current = None
         return
     cell._current = None
     cell._after_messages()
@@ -116,15 +120,20 @@ def _leaked(cell: Cell, message: Any, cancelled: asyncio.CancelledError) -> Hand
 
 
 def failed(cell: Cell, item: Any, error: BaseException) -> None:
-    """Reject the ask with the handler's exception, then let the supervisor decide. If `item` is a
-    marker, nothing has failed, and its signal is due.
+    """Reject the ask with the handler's exception, then let the supervisor decide. If `item` has
+    four parts, nothing has failed: it is a marker whose signal is due, or a message of a trace.
     """
-    if is_marker(item):
-        cell._reach(item)
+    if type(item) is tuple and len(item) == 4:
+        if is_marker(item):
+            cell._reach(item)
+        else:
+            from holon_actors.actors.kernel._traced import handle  # noqa: PLC0415  # rarely used
+
+            handle(cell, item)
         cell._after_messages()
         cell._reschedule()
         return
-    message, _, answer = opened(item)
+    message, _, answer = enveloped(item)
     exits = isinstance(error, EXITS)
     if isinstance(error, asyncio.CancelledError):
         error = _leaked(cell, message, error)

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.mailbox import QueueBase, Unbounded, opened
+from holon_actors.actors.kernel.envelopes import opened
+from holon_actors.actors.kernel.mailbox import QueueBase, Unbounded
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell

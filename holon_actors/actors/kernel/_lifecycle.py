@@ -21,8 +21,8 @@ from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel._termination import finish, leave_instance
+from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.events import ActorFailed, ActorRestarted
-from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
 from holon_actors.actors.kernel.signals import ChildFailed
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
@@ -56,8 +56,9 @@ def build(cell: Cell) -> None:
     else:
         actor.__init__(*cell._args)  # type: ignore[misc]
     cell._actor = actor
-    if cell.system._instrument is not None:
-        cell.system._instrument(cell)
+    if cell.system._instruments:
+        for instrument in cell.system._instruments:
+            instrument(cell)
 
 
 def start(cell: Cell) -> None:
@@ -275,6 +276,7 @@ async def _restart(cell: Cell, error: BaseException, message: Any) -> None:
         return
     rare = cell._uncommon()
     rare.restarts += 1
+    cell.system._restarts[cell._cls] += 1
     cell._become(State.RUNNING)
     cell.system.events.publish(ActorRestarted(cell, error, rare.restarts))
 

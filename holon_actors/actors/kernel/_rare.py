@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel.mailbox import Envelope
+from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.actors.kernel.signals import Signal, Terminated
 
 if TYPE_CHECKING:

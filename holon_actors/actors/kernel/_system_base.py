@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import os
+from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -35,6 +36,8 @@ from holon_actors.actors.kernel.ref import ActorRef
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.metric_values import Source
+    from holon_actors.tracer import Tracer
 
 __all__ = ["SystemBase"]
 
@@ -56,14 +59,19 @@ class SystemBase:
         self._loop = None
         self._live = 0
         self._counts = {"dead_letters": 0, "late_answers": 0, "failures": 0}
+        self._letters: Counter[str] = Counter()  # dead letters by their reason
+        self._restarts: Counter[type] = Counter()  # by the class of the actor
+        # Called for the metrics of what runs on this system.
+        self._metric_sources: dict[Source, None] = {}
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._made_in = os.getpid()
         # In a process that was forked from the system's own: all that `_forked` has removed.
         self._left_in_fork: list[Any] | None = None
-        # Called with the cell of each actor that is built, at a spawn or a restart. It may wrap
+        # Called with the cell of each actor that is built, at a spawn or a restart. They may wrap
         # `cell._handler` to see the messages, so other actors pay nothing per message. Compare
         # trio's `Instrument`.
-        self._instrument: Callable[[Cell], None] | None = None
+        self._instruments: tuple[Callable[[Cell], None], ...] = ()
+        self._tracer: Tracer | None = None  # while traces are recorded
 
     # --- the event loop ---
 
@@ -217,6 +225,7 @@ class SystemBase:
         if isinstance(message, DeadLetterSuppression):
             return
         self._counts["dead_letters"] += 1
+        self._letters[reason] += 1
         letter = DeadLetter(message, sender, recipient, reason)
         self._log.dead_letter(letter)
         # Otherwise a subscriber with a full mailbox would make dead letters for ever.

@@ -10,8 +10,9 @@ from holon_actors.actors.kernel._enqueue import take_unread
 from holon_actors.actors.kernel._gate import ELSEWHERE
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import reject_anywhere
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker, opened
 from holon_actors.actors.kernel.events import ActorTerminated
-from holon_actors.actors.kernel.mailbox import Envelope, Queue, is_marker, opened
+from holon_actors.actors.kernel.mailbox import Queue
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.signals import Signal, Terminated
 

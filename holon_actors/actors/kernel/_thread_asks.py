@@ -141,8 +141,8 @@ def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limi
     """Ask an actor of this system, and block the thread until the answer arrives."""
     release_loop()
     asking = BlockedAsk()
-    post_ask(cell, message, sender, asking)
     try:
+        post_ask(cell, message, sender, asking)  # a Ctrl-C may come before it returns
         return asking.wait(limit_s)
     except Empty:
         status = cell._status()

@@ -23,12 +23,12 @@ import pykka
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BATCH, BUSY, CONTROL, ELSEWHERE, PAUSED, SIGNALS
+from holon_actors.actors.kernel._gate import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._handling import conclude, exited, failed
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.construction import Construction
-from holon_actors.actors.kernel.mailbox import Envelope, opened
+from holon_actors.actors.kernel.envelopes import Envelope, opened
 from holon_actors.actors.kernel.reasons import KILLED
 
 __all__ = ["ThreadCell", "Threads"]
@@ -167,7 +167,7 @@ class ThreadCell(Cell):
     def gated_turn(self) -> None:
         """Let the thread handle messages from the mailbox, and be BUSY until it is done."""
         super().gated_turn()
-        if self._queue and not self._gate & (BUSY | SIGNALS | CONTROL | PAUSED):
+        if self._queue and not self._gate & (BUSY | SIGNALS | CONTROL | CLOSED):
             self._scheduled = False
             self._run_in_thread(self._handle_batch, self._batch_done)
 

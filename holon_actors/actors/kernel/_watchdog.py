@@ -12,7 +12,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel.mailbox import opened
+from holon_actors.actors.kernel.envelopes import opened
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._dispatcher import Dispatcher

@@ -19,7 +19,8 @@ from holon_actors.actors.kernel._inspect import watch_depth
 from holon_actors.actors.kernel._log import instance_advice
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.mailbox import Envelope, Mailbox, capacity_of, opened
+from holon_actors.actors.kernel.envelopes import Envelope, opened
+from holon_actors.actors.kernel.mailbox import Mailbox, capacity_of
 from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND, STOPPED, UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef

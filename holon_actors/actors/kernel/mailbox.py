@@ -7,11 +7,6 @@ place, the new one or the oldest, and the caller makes a `DeadLetter` or a `Mail
 
 The queue of `Unbounded` is a plain deque, for the speed of the hot path. The other queues take a
 lock, because senders may be on other threads, and to check for room and to append must be one step.
-
-A *marker* is an item that the kernel puts between the messages: a signal that is due when all
-messages before it have been handled. A marker is a tuple of four, an envelope a tuple of three. The
-code that handles messages unpacks three, so a marker raises ValueError there, and
-`_handling.failed` recognizes it. Thus no message pays for a check.
 """
 
 from __future__ import annotations
@@ -24,39 +19,22 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
+from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.errors import ConfigError
 
 __all__ = [
     "Bounded",
-    "Envelope",
     "Mailbox",
     "Priority",
     "Queue",
     "QueueBase",
     "Unbounded",
     "capacity_of",
-    "is_marker",
     "make_queue",
-    "opened",
     "put_marker",
 ]
 
 Overflow: TypeAlias = Literal["fail", "drop-new", "drop-old"]
-
-# Message, sender, and the future that waits for the answer of an ask. A plain tuple, as it is made
-# for many messages. A message without sender and answer needs no envelope, unless it is a tuple or
-# None.
-Envelope: TypeAlias = tuple[Any, Any, Any]
-
-
-def opened(item: Any) -> Envelope:
-    """Return an item of a queue as an envelope."""
-    return item if type(item) is tuple else (item, None, None)
-
-
-def is_marker(item: Any) -> bool:
-    """Return whether an item of a queue is a marker, see the module."""
-    return type(item) is tuple and len(item) == 4
 
 
 def put_marker(queue: Queue, marker: Any, *, last: bool) -> Any:

@@ -30,7 +30,8 @@ class ActorSnapshot:
     class name of the message that is being handled, and `current_age` the time since its handler
     began. `oldest_age` is the time for which the oldest unread message has waited. Ages are in
     seconds, and None if there is no such message. `pid` is the process of an actor with
-    `dispatcher="process"`.
+    `dispatcher="process"`, and `supervision` the class of the strategy for an actor's children, or
+    None without children.
     """
 
     path: str
@@ -42,6 +43,7 @@ class ActorSnapshot:
     current_age: float | None
     oldest_age: float | None
     pid: int | None = None
+    supervision: str | None = None
 
 
 def take_snapshot(root: Cell, now: float) -> list[ActorSnapshot]:
@@ -72,4 +74,5 @@ def _of(cell: Cell, now: float) -> ActorSnapshot:
         current_age=None if message is None else max(0.0, now - since(cell)),
         oldest_age=None if oldest is None else max(0.0, now - oldest),
         pid=getattr(cell, "pid", None),
+        supervision=type(cell._policy).__name__ if cell._children else None,
     )

@@ -78,7 +78,9 @@ class Timer:
             return
         self._active[self] = None
         self._due = self._cell.system.loop.time() + delay_s
-        self._handle = self._cell.system.loop.call_at(self._due, self._fire)
+        # Not in the context of the handler: a timer without end would make a trace without end.
+        system = self._cell.system
+        self._handle = system.loop.call_at(self._due, self._fire, context=system._context)
 
     def _fire(self) -> None:
         if self._every_s is None:

@@ -30,6 +30,7 @@ from holon_actors.actors.process.rpc import RpcConnection
 from holon_actors.actors.process.start_settings import packed_settings
 from holon_actors.actors.process.system_calls import SystemCalls
 from holon_actors.log_records import LevelWatch
+from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell
@@ -70,6 +71,7 @@ class ActorProcess:
         # Resolved when the present message is handled.
         self._handling: asyncio.Future[bool] | None = None
         self._number = 0
+        self._span: TraceContext | None = None  # of the present message
         self._memory_kills = OomKills()
         self._log_levels = LevelWatch()
         self._timer: asyncio.TimerHandle | None = None
@@ -139,6 +141,7 @@ class ActorProcess:
         message must be put back. Raises the error of the handler, or `ProcessDied`.
         """
         self._number = number
+        self._span = current_trace.get()
         turn: asyncio.Future[bool] = self._system.loop.create_future()
         self._handling = turn
         try:
@@ -149,7 +152,7 @@ class ActorProcess:
             self._cancel()
             raise
         finally:
-            self._handling = None
+            self._handling = self._span = None
 
     def resume(self) -> None:
         """Resume the actor as it is, after a failure."""
@@ -279,12 +282,16 @@ class ActorProcess:
         self._receive_logs()
 
     def _received(self, frames: list[Buffer]) -> None:
+        token = None if self._span is None else current_trace.set(self._span)
         try:
             self.rpc.received(frames)
         except Exception as error:  # noqa: BLE001  # whatever malformed items cause
             # The memory of the process may be corrupt, so the process is killed.
             self._protocol_error = error
             self._signal(signal.SIGKILL)
+        finally:
+            if token is not None:
+                current_trace.reset(token)
 
     def _pipe_ended(self) -> None:
         """Process the end of the pipe. A dying process keeps its own exit code. A process that has

@@ -17,7 +17,8 @@ from holon_actors.actors.kernel._enqueue import refuse, spill
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.mailbox import Envelope, Mailbox, capacity_of
+from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Mailbox, capacity_of
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process.process_ref import ProcessRef
 from holon_actors.actors.process.proxy import ProcessProxy

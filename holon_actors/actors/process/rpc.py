@@ -28,6 +28,7 @@ from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.asker_proxy import ProcessAskerProxy
 from holon_actors.actors.process.error_codec import packed_error, unpacked_error
 from holon_actors.actors.process.watches import ProcessWatches
+from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
@@ -242,6 +243,9 @@ class RpcConnection:
         # Started at once, not in the first turn of a task, so that later messages do not overtake
         # this one.
         self._serving[number] = None
+        span = current_trace.get()
+        if span is not None:  # the task begins with the context of the system
+            work = _within(span, work)
         task = self.system._handlers.start(self._served(number, work))
         if number in self._serving:
             self._serving[number] = task
@@ -279,6 +283,15 @@ class RpcConnection:
 
     def _kill(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self.ref_of(item[1]).kill()
+
+
+async def _within(span: TraceContext, work: Coroutine[Any, Any, Any]) -> Any:
+    before = current_trace.get()
+    current_trace.set(span)
+    try:
+        return await work
+    finally:
+        current_trace.set(before)
 
 
 def text_of(ref: ActorRef[Any]) -> str:

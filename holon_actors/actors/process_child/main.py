@@ -25,7 +25,8 @@ from holon_actors.actors.kernel._gate import BUSY, SIGNALS
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import leave_instance
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.mailbox import Envelope, Unbounded
+from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Unbounded
 from holon_actors.actors.kernel.reasons import CODEC, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated

@@ -107,6 +107,11 @@ class SendWindow:
         """True if every packet is acknowledged."""
         return not (self.waiting or self.in_flight)
 
+    @property
+    def round_trip_s(self) -> float | None:
+        """The smoothed time from a packet to its acknowledgement, or None before the first one."""
+        return self._srtt_s
+
     def parcels(self) -> list[Parcel]:
         """Return all packets that are not acknowledged, oldest first."""
         return [*self.in_flight, *self.waiting]

@@ -31,6 +31,7 @@ from holon_actors.actors.remote.incoming_sends import IncomingSends
 from holon_actors.actors.remote.outbound import Outbound
 from holon_actors.actors.remote.proxies import AskerProxy
 from holon_actors.actors.remote.session import Phase, Session
+from holon_actors.actors.remote.traced_messages import tell_of, with_trace
 from holon_actors.actors.remote.watches import Watches
 
 if TYPE_CHECKING:
@@ -87,7 +88,7 @@ class Conversation:
         self.over = False
         self.reason = ""
         self.outbound = Outbound(node, session, self.wake, self._send_full_packet)
-        self.tell = self.outbound.tell
+        self.tell = tell_of(self)
         self.decoder = Decoder(node.limits, resolve=node.addresses.resolve)
         # The meanings of the peer's numbers: targets are actors of this node, sources are senders.
         self.targets: DecompressionTable[ActorRef[Any]] = DecompressionTable(
@@ -139,8 +140,11 @@ class Conversation:
         source = 0 if sender is None else outbound.source(sender)
         number = self._last_ask = self._last_ask + 1
         self.asks[number] = (answer, ref)  # first: sending may find that the session is over
+        header: tuple[Any, ...] = (envelopes.ASK, target, source, number, limit_s)
+        if self.system._tracer is not None:
+            header = with_trace(self, header)
         try:
-            self._add_urgent((envelopes.ASK, target, source, number, limit_s), message)
+            self._add_urgent(header, message)
         except CodecError:
             del self.asks[number]
             raise

@@ -22,6 +22,7 @@ __all__ = [
     "STOP",
     "TELL",
     "TERMINATED",
+    "TRACED",
     "UNWATCH",
     "WATCH",
 ]
@@ -45,3 +46,6 @@ RUN: Final = 12  # target, sender; consecutive messages of one class
 # Target, number of a pipeline, ask. Answered like SEND, when the mailbox has accepted all messages
 # that the pipeline has sent ahead.
 FLUSH: Final = 13
+# `traceparent` and `tracestate`, and then all of a TELL, ASK or SEND, which belongs to that trace.
+# To a node with the capability BAGGAGE, `baggage` may follow `tracestate` as a second line.
+TRACED: Final = 14

@@ -56,7 +56,7 @@ def describe(error: BaseException) -> list[Any]:
     """
     cls = type(error)
     name = _wire_name(cls)
-    args = [_plain(arg) for arg in error.args[:_FACTS_MAX]] if name is not None else []
+    args = [_plain(arg) for arg in _args_of(error)[:_FACTS_MAX]] if name is not None else []
     facts = {k: _plain(v) for k, v in vars(error).items() if _is_fact(k, v)} if name else {}
     return [
         name,
@@ -66,6 +66,13 @@ def describe(error: BaseException) -> list[Any]:
         dict(list(facts.items())[:_FACTS_MAX]),
         _clean("".join(traceback.format_exception(error))[-_TRACEBACK_CHARS:]),
     ]
+
+
+def _args_of(error: BaseException) -> tuple[Any, ...]:
+    """Return the arguments that make the error again. `OSError.args` lacks the name of the file."""
+    if isinstance(error, OSError) and len(error.args) == 2 and error.filename is not None:
+        return *error.args, error.filename
+    return error.args
 
 
 def rebuild(value: Any) -> BaseException:
@@ -80,12 +87,12 @@ def rebuild(value: Any) -> BaseException:
     if cls is None or not isinstance(args, list) or not isinstance(facts, dict):
         return RemoteError(str(type_name), str(text), str(trace))
     try:
-        error: BaseException = (
-            cls.__new__(cls, *args) if cls.__module__ == "builtins" else cls.__new__(cls)
-        )
+        is_builtin = cls.__module__ == "builtins"
+        error: BaseException = cls.__new__(cls, *args) if is_builtin else cls.__new__(cls)
     except (TypeError, ValueError, OverflowError):  # the class does not take these arguments
         return RemoteError(str(type_name), str(text), str(trace))
-    error.args = tuple(args)
+    if not is_builtin:
+        error.args = tuple(args)
     for key, fact in list(facts.items())[:_FACTS_MAX]:
         if isinstance(key, str) and _is_fact(key, fact):
             vars(error)[key] = _address(fact) if key == "address" else fact

@@ -29,6 +29,7 @@ from holon_actors.actors.remote.local import PathRef, is_protected
 from holon_actors.actors.remote.packets import Packet
 from holon_actors.actors.remote.proxies import AskerProxy
 from holon_actors.actors.remote.spawning import spawn_for_peer
+from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
@@ -78,6 +79,7 @@ class Inbound:
             envelopes.KILL: self._kill,
             envelopes.SPAWN: self._spawn,
             envelopes.FLUSH: self._flush,
+            envelopes.TRACED: self._traced,
         }
 
     def packet(self, packet: Packet) -> None:
@@ -115,6 +117,31 @@ class Inbound:
             self._unreadable(error, sender, ref)
         if messages:
             _deliver_all(ref, messages, sender, plain=class_id > 0 and sender is None)
+
+    def _traced(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Process an envelope as if it was sent from within its trace."""
+        _, parent, state, *inner = item
+        state, _, baggage = str.partition(state, "\n")
+        token = current_trace.set(TraceContext.parse(parent, state, baggage))
+        try:
+            if inner[0] == envelopes.TELL:
+                self._tell(inner, buffers)
+            elif inner[0] in (envelopes.ASK, envelopes.SEND):
+                self._take[inner[0]](inner, buffers)
+            else:
+                raise RemoteProtocolError(f"envelope {inner[0]!r} in a trace")
+        finally:
+            current_trace.reset(token)
+
+    def _tell(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, source, class_id, payload = item
+        ref, sender = self._targets[target], self._sources[source] if source else None
+        try:
+            message = self._value(class_id, payload, buffers)
+        except CodecError as error:
+            self._unreadable(error, sender, ref)
+        else:
+            ref.tell(message, sender)
 
     def _unreadable(
         self, error: CodecError, sender: ActorRef[Any] | None, ref: ActorRef[Any]

@@ -33,7 +33,7 @@ from holon_actors.actors.remote.link import Link
 from holon_actors.actors.remote.link_log import LinkLog
 from holon_actors.actors.remote.link_table import LinkTable
 from holon_actors.actors.remote.packet_receiver import PacketReceiver
-from holon_actors.actors.remote.packets import SEND_AHEAD, Greeting
+from holon_actors.actors.remote.packets import BAGGAGE, SEND_AHEAD, TRACES, Greeting
 from holon_actors.actors.remote.peer import Peer
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings
@@ -163,7 +163,7 @@ class Node:
             heartbeat_ms=max(1, round(self.settings.heartbeat_s * 1000)),
             expected=expected,
             dialled_endpoint=link.endpoint,
-            capabilities=(SEND_AHEAD,),
+            capabilities=(SEND_AHEAD, TRACES, BAGGAGE),
         )
         session = Session(nonce, greeting, self.settings, rng.random, now)
         conversation = Conversation(self, link, session)

@@ -23,6 +23,7 @@ from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote._send_window import Parcel
 from holon_actors.actors.remote.address_compression import CompressionTable
 from holon_actors.actors.remote.tell_run import CLOSED, TellRun
+from holon_actors.actors.remote.traced_messages import outside_traces
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
@@ -166,6 +167,8 @@ class Outbound:
             return False
         run = TellRun(kind, self.room, type(message), ref, sender)
         run.fields, run.messages = fields or [None], [message]
+        if self._system._tracer is not None:
+            run.put = outside_traces(run.put)
         run.target = self.target(ref)
         run.source = 0 if sender is None else self.source(sender)
         self.close_run()  # reading the fields may run user code, which may have sent messages
@@ -236,7 +239,17 @@ class Outbound:
         """Send a message that is not answered. Raises `CodecError`."""
         target = self.target(ref)
         source = 0 if sender is None else self.source(sender)
-        part = self._pack((envelopes.SEND, target, source, -pipeline), message)
+        self.tell_alone(ref, message, sender, (envelopes.SEND, target, source, -pipeline))
+
+    def tell_alone(
+        self,
+        ref: RemoteRef,
+        message: Any,
+        sender: ActorRef[Any] | None,
+        header: tuple[Any, ...],
+    ) -> None:
+        """Send a message that is not answered and joins no run. Raises `CodecError`."""
+        part = self._pack(header, message)
         self.close_run()
         self._letters.append(([message], sender, ref))
         self._append(part)

@@ -19,6 +19,7 @@ from holon_actors.actors.remote.errors import PacketError
 
 __all__ = [
     "ACK",
+    "BAGGAGE",
     "BYE",
     "DATA",
     "DATAGRAM",
@@ -28,6 +29,7 @@ __all__ = [
     "PROTOCOL",
     "REFUSE",
     "SEND_AHEAD",
+    "TRACES",
     "WELCOME",
     "Greeting",
     "Packet",
@@ -41,6 +43,8 @@ PROTOCOL: Final = 3
 # Capabilities, by which nodes of one protocol version tell each other what they know beyond it. A
 # node uses a feature only if the peer's greeting names it.
 SEND_AHEAD: Final = "send-ahead"  # see `send_pipeline`; also FLUSH
+TRACES: Final = "traces"  # TRACED
+BAGGAGE: Final = "baggage"  # in TRACED
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until it is answered

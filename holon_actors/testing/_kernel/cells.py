@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel.mailbox import Envelope
+from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.actors.kernel.ref import ActorRef
 
 if TYPE_CHECKING:

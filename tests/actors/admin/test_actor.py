@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 
 import pytest
 
 from holon_actors import Bounded
 from holon_actors.actors.admin import (
+    AskActor,
     Asked,
     Deliver,
     Done,
@@ -15,6 +17,7 @@ from holon_actors.actors.admin import (
     GetIdentity,
     GetStacks,
     GetSystemEvents,
+    GetSystemLog,
     Inspect,
     ListActors,
     ReadTrace,
@@ -267,3 +270,16 @@ async def test_its_end_leaves_nobody_followed(bank, admin):
     admin.kill()
     await until(lambda: bank.lookup("/system/admin") is None)
     assert ref._handler is None
+
+
+async def test_a_question_is_passed_on_and_its_answer_is_plain(bank, admin):
+    bank.spawn(Account, name="ada").tell(Deposit(5))
+    assert await admin.ask(AskActor("/user/ada", Balance())) == Asked(5)
+    assert (await admin.ask(AskActor("/user/nobody", Balance()))).kind == "not-found"
+
+
+async def test_the_log_is_kept_from_the_start_if_somebody_may_attach(bank, admin):
+    logging.getLogger("shop").warning("low on stock")
+    page = await admin.ask(GetSystemLog())
+    assert page.lines[-1].text == "low on stock"
+    assert (await admin.ask(GetSystemLog(page.lines[-1].number))).lines == []

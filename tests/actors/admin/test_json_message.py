@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 from dataclasses import field
+from datetime import date, datetime
+from decimal import Decimal
+from typing import TYPE_CHECKING, TypedDict
 
 import pytest
 from holon_transports.codec.registry import Registry
@@ -12,6 +15,9 @@ from pydantic import BaseModel, Field
 from holon_actors import ActorRef, message
 from holon_actors.actors.admin._json_message import message_from
 from holon_actors.actors.admin.errors import MessageRejected
+
+if TYPE_CHECKING:
+    from nowhere import Frame  # type: ignore[import-not-found]
 
 
 @message(name="delivery.Pay")
@@ -35,8 +41,21 @@ class Odd:
             raise ValueError("even")
 
 
+class Row(TypedDict):
+    due: datetime
+
+
+class Bill:
+    price: Decimal
+    day: date
+    stamp: bytes = b""
+    rows: list[Row] = field(default_factory=list)
+    frame: Frame | None = None
+
+
 class Order(BaseModel):
     size: int = Field(gt=0)
+    price: Decimal = Decimal(1)
 
 
 def no_refs(text):
@@ -59,6 +78,21 @@ def test_an_object_with_a_type_is_a_message_of_that_class():
     assert made('{"type": "delivery.Pay", "amount": 5}') == Pay(5)
     assert made('{"type": "Pay", "amount": "5", "to": ["ada"]}') == Pay(5, ["ada"])
     assert made('{"type": "Order", "size": 3}') == Order(size=3)
+
+
+def test_fields_are_checked_as_the_input_of_flows_is():
+    registry = Registry()
+    registry.add(dataclasses.dataclass(Bill), "delivery.Bill")
+    text = """{"type": "Bill", "price": 1234567890123456.780, "day": "20240301",
+        "stamp": "\\u0061Gk=", "rows": [{"due": "20240301"}], "frame": [0.10]}"""
+    bill = message_from(text, no_refs, registry=registry)
+    assert str(bill.price) == "1234567890123456.780"
+    assert (bill.day, bill.stamp) == (date(2024, 3, 1), b"hi")
+    assert bill.rows == [{"due": datetime(2024, 3, 1)}]
+    assert type(bill.frame[0]) is float  # `Frame` exists for type checkers only
+    with pytest.raises(MessageRejected, match=r"Bill\.day: ambiguous"):
+        message_from(text.replace('"20240301",', "20240301,"), no_refs, registry=registry)
+    assert str(made('{"type": "Order", "size": 1, "price": 0.10}').price) == "0.10"
 
 
 @pytest.mark.parametrize("text", ["5", '"x"', "null", "[1]", '{"amount": 1}'])

@@ -269,7 +269,7 @@ async def test_when_it_is_over_everything_is_as_it_was(system, tracer):
     assert type(system._user._children) is dict
     assert tracer.actors == 0
     assert not system.events.heard
-    assert system._instrument is None
+    assert system._instruments == ()
 
 
 async def test_two_traces_do_not_disturb_each_other(system, tracer):

@@ -137,3 +137,9 @@ def test_an_error_whose_text_raises_still_travels() -> None:
     back = travelled(Mute())
     assert isinstance(back, RemoteError)
     assert "cannot be had" in back.message
+
+
+def test_the_error_of_a_file_names_the_file() -> None:
+    error = FileNotFoundError(2, "No such file or directory", "orders.csv")
+    found = rebuild(describe(error))
+    assert (type(found), str(found), found.args) == (type(error), str(error), error.args)

@@ -1,0 +1,97 @@
+"""Keeps the last lines that the program has logged, for clients that attach later.
+
+The lines are taken where `logging` makes its records. A handler would change the program: with one
+at the root logger, `logging.basicConfig` does nothing, and warnings no longer go to stderr.
+"""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from collections import deque
+from collections.abc import Callable
+from typing import Any
+
+from holon_actors.actors.admin.watch_messages import SystemLogLine, SystemLogPage
+
+__all__ = ["LogTail"]
+
+_KEPT = 500
+_TEXT_MAX = 4_000
+
+
+class _Factory:
+    """Makes the records of this process, and shows them to each `LogTail`."""
+
+    def __init__(self, inner: Callable[..., logging.LogRecord]) -> None:
+        self.inner = inner
+        self.tails: tuple[LogTail, ...] = ()
+
+    def __call__(self, *args: Any, **fields: Any) -> logging.LogRecord:
+        record = self.inner(*args, **fields)
+        for tail in self.tails:
+            tail.keep(record)
+        return record
+
+
+class LogTail:
+    """The last lines of the process's log, from `open` to `close`."""
+
+    def __init__(self) -> None:
+        # A record as long as its text is not known yet, then a line.
+        self._kept: deque[tuple[int, logging.LogRecord | SystemLogLine]] = deque(maxlen=_KEPT)
+        self._count = 0
+        self._factory: _Factory | None = None
+
+    def open(self) -> None:
+        """Keep lines from now on."""
+        if self._factory is not None:
+            return
+        factory = logging.getLogRecordFactory()
+        if not isinstance(factory, _Factory):  # else another system of this process has begun
+            factory = _Factory(factory)
+            logging.setLogRecordFactory(factory)
+        factory.tails += (self,)
+        self._factory = factory
+
+    def close(self) -> None:
+        """Keep no more lines."""
+        factory, self._factory = self._factory, None
+        if factory is None:
+            return
+        factory.tails = tuple(tail for tail in factory.tails if tail is not self)
+        if not factory.tails and logging.getLogRecordFactory() is factory:
+            logging.setLogRecordFactory(factory.inner)
+
+    def keep(self, record: logging.LogRecord) -> None:
+        """Keep a record as text, so that it keeps no objects of the program alive.
+
+        Records of other processes are made empty, and get their fields afterwards: these have plain
+        values, and become text when somebody asks.
+        """
+        self._count += 1
+        empty: Any = record.name
+        self._kept.append((self._count, record if empty is None else _line(self._count, record)))
+
+    def page(self, after: int) -> SystemLogPage:
+        """Return the lines numbered above `after`, oldest first."""
+        found = [(number, each) for number, each in tuple(self._kept) if number > after]
+        lines = [
+            each if isinstance(each, SystemLogLine) else _line(number, each)
+            for number, each in found
+        ]
+        return SystemLogPage([line for line in lines if line.logger])
+
+
+def _line(number: int, record: logging.LogRecord) -> SystemLogLine:
+    try:
+        text = record.getMessage()
+    except Exception:  # noqa: BLE001  # the message may not fit its arguments
+        text = str(record.msg)
+    if record.exc_info and record.exc_info[0] is not None:
+        text += "\n" + "".join(traceback.format_exception(*record.exc_info)).rstrip()
+    elif record.exc_text:
+        text += "\n" + record.exc_text
+    return SystemLogLine(
+        number, record.created, record.levelname or "", record.name or "", text[:_TEXT_MAX]
+    )

@@ -1,0 +1,159 @@
+"""Answers the requests of `pause_messages`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.admin._plain import in_words, plain
+from holon_actors.actors.admin._queries import QueryHandler, not_found
+from holon_actors.actors.admin.messages import Done, Refused
+from holon_actors.actors.admin.pause_messages import (
+    MailboxPage,
+    PauseActor,
+    ReadMailbox,
+    ResumeActor,
+    StepActor,
+    Stepped,
+    UnreadMessage,
+)
+from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._holding import can_step, handle_next, hold, is_held, let_go
+from holon_actors.actors.kernel._inspect import current_message, doing
+from holon_actors.actors.kernel.envelopes import is_marker, opened
+from holon_actors.actors.kernel.events import ActorFailed
+
+if TYPE_CHECKING:
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["PAUSING", "Pausing"]
+
+PAUSING = (PauseActor, ResumeActor, ReadMailbox, StepActor)
+
+_LIMIT_MAX = 1_000
+_LONGEST_S = 24 * 3600.0
+_LOOK_S = 0.005  # nothing reports the end of a handler, and a person waits for this one
+
+
+class Pausing:
+    """The actors that clients have paused."""
+
+    def __init__(self, system: ActorSystem, queries: QueryHandler) -> None:
+        self._system = system
+        self._queries = queries
+        self._paused: dict[Cell, tuple[float, asyncio.TimerHandle]] = {}  # seconds, their end
+
+    async def answer(self, request: Any) -> Any:
+        """Return the answer to one of the requests in `PAUSING`."""
+        path = request.path
+        tops = [] if self._queries.is_root(path) else self._queries.tops(path)
+        if not tops:
+            return not_found(path)
+        cell = tops[0]
+        self._renew(cell)
+        match request:
+            case ReadMailbox(limit=limit, with_content=with_content):
+                return _mailbox(cell, max(0, min(limit, _LIMIT_MAX)), with_content)
+            case ResumeActor():
+                self._resume(cell)
+                return Done()
+            case PauseActor(for_s=for_s):
+                return self._pause(cell, for_s)
+            case StepActor(timeout_s=timeout_s):
+                return await self._step(cell, timeout_s)
+
+    def close(self) -> None:
+        """Resume all actors."""
+        for cell in tuple(self._paused):
+            self._resume(cell)
+
+    def _pause(self, cell: Cell, for_s: float) -> Any:
+        if cell.path.startswith("/system/"):
+            return Refused("rejected", "ConfigError", f"{cell.path} belongs to the system")
+        if not 0 < for_s <= _LONGEST_S:
+            text = f"a pause of {for_s:g} s: between 0 and {_LONGEST_S:g} s are possible"
+            return Refused("rejected", "ConfigError", text)
+        self._end_timer(cell)
+        hold(cell)
+        self._paused[cell] = for_s, self._system.loop.call_later(for_s, self._resume, cell)
+        return _mailbox(cell, _LIMIT_MAX, with_content=False)
+
+    def _resume(self, cell: Cell) -> None:
+        if self._end_timer(cell):
+            let_go(cell)
+
+    def _renew(self, cell: Cell) -> None:
+        if cell in self._paused:
+            for_s = self._paused[cell][0]
+            self._end_timer(cell)
+            self._paused[cell] = for_s, self._system.loop.call_later(for_s, self._resume, cell)
+
+    def _end_timer(self, cell: Cell) -> bool:
+        """Forget a pause. Returns whether there was one."""
+        found = self._paused.pop(cell, None)
+        if found is not None:
+            found[1].cancel()
+        return found is not None
+
+    async def _step(self, cell: Cell, timeout_s: float) -> Any:
+        if not is_held(cell):
+            return Refused("rejected", "ConfigError", f"{cell.path} is not paused")
+        until = self._system.clock() + timeout_s
+        if not await self._is_free(cell, until):
+            return Refused("timeout", "TimeoutError", f"{cell.path} is {doing(cell)}")
+        failures: list[ActorFailed] = []
+        listening = self._system.events.subscribe(ActorFailed, failures.append)
+        try:
+            taken = handle_next(cell)
+            ended = await self._is_free(cell, until)
+        finally:
+            listening.cancel()
+        if taken is None:
+            return Stepped(None, "handled", 0)
+        mine = [failure.error for failure in failures if failure.ref is cell]
+        outcome = f"failed {type(mine[0]).__name__}: {mine[0]}" if mine else "handled"
+        return Stepped(in_words(taken), outcome if mine or ended else "running", cell.depth)
+
+    async def _is_free(self, cell: Cell, until: float) -> bool:
+        """Wait until the actor is at no message. Returns False if that lasts beyond `until`."""
+        while cell.is_alive and not can_step(cell):
+            if self._system.clock() >= until:
+                return False
+            await asyncio.sleep(_LOOK_S)
+        return True
+
+
+def _mailbox(cell: Cell, limit: int, with_content: bool) -> MailboxPage:
+    current = current_message(cell)
+    return MailboxPage(
+        path=cell.path,
+        paused=is_held(cell),
+        total=cell.depth,
+        current=None if current is None else type(current).__name__,
+        messages=[_unread(item, with_content) for item in islice(_items(cell), limit)],
+    )
+
+
+def _items(cell: Cell) -> Iterable[Any]:
+    """Return the unread items: the signals that are due, then the messages."""
+    rare = cell._rare
+    signals = () if rare is None or rare.signals is None else tuple(rare.signals)
+    first = () if cell._first is None else (cell._first,)
+    # A tuple of a deque is made in one step, so that no other thread can change it meanwhile.
+    return (*signals, *first, *(() if cell._queue is None else tuple(cell._queue)))
+
+
+def _unread(item: Any, with_content: bool) -> UnreadMessage:
+    if is_marker(item):
+        found, sender, verb = item[0], item[1], "signal"
+    else:
+        found, sender, answer = opened(item)
+        verb = "tell" if answer is None else "ask"
+    return UnreadMessage(
+        verb=verb,
+        sender="-" if sender is None else sender.path,
+        text=in_words(found),
+        content=plain(found) if with_content else None,
+    )

@@ -1,0 +1,120 @@
+"""Rows that several readers follow. Each reader gets only what has changed since its last look.
+
+The table numbers its updates, and a reader sends the number of the last one that it has. So the
+table keeps nothing for its readers, and a reader that comes back later misses nothing. An update
+goes over all rows: `begin`, then `put` for each row that exists, then `end`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
+from typing import Any
+
+__all__ = ["ChangeTable", "Changes"]
+
+_REMOVED_MAX = 20_000
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """What a reader has to do to its copy of the table.
+
+    `whole` means: forget all rows first. The first value of each row is its number. `added` has the
+    values that never change, lower numbers first; `changed` has the others.
+    """
+
+    revision: int
+    whole: bool
+    added: list[list[Any]] = field(default_factory=list)
+    changed: list[list[Any]] = field(default_factory=list)
+    removed: list[int] = field(default_factory=list)
+
+
+class _Row:
+    __slots__ = ("born", "fixed", "number", "revision", "seen", "values")
+
+    def __init__(self, number: int, revision: int, fixed: tuple[Any, ...]) -> None:
+        self.number = number
+        self.born = revision
+        self.fixed = fixed
+        self.revision = revision  # of the last change
+        self.seen = revision  # the last update that had this row
+        self.values: tuple[Any, ...] = ()
+
+
+class ChangeTable:
+    """Rows by key, with the number of the update that changed them last."""
+
+    def __init__(self, removed_max: int = _REMOVED_MAX) -> None:
+        self.revision = 0
+        # Invariant: ordered by `revision`, so that the latest changes are at the end.
+        self._rows: dict[Hashable, _Row] = {}
+        self._removed: deque[tuple[int, int]] = deque()  # revision and number
+        self._removed_max = removed_max
+        self._complete_since = 0  # removals up to this revision may be missing in `_removed`
+        self._numbers = 0
+        self._put = 0
+
+    def __len__(self) -> int:
+        return len(self._rows)
+
+    def number_of(self, key: Hashable) -> int:
+        """Return the number of a row, or 0 if there is none."""
+        row = self._rows.get(key)
+        return 0 if row is None else row.number
+
+    def begin(self) -> None:
+        """Begin an update. Until `end`, readers must not be served."""
+        self.revision += 1
+        self._put = 0
+
+    def put(
+        self, key: Hashable, values: tuple[Any, ...], fixed: Callable[[], tuple[Any, ...]]
+    ) -> None:
+        """Add a row, or change it if its values differ. `fixed` is called for new rows only."""
+        row = self._rows.get(key)
+        if row is None:
+            self._numbers += 1
+            row = self._rows[key] = _Row(self._numbers, self.revision, fixed())
+            row.values = values
+            self._put += 1
+            return
+        if row.seen != self.revision:
+            row.seen = self.revision
+            self._put += 1
+        if row.values != values:
+            row.values = values
+            row.revision = self.revision
+            del self._rows[key]
+            self._rows[key] = row
+
+    def end(self) -> None:
+        """End an update: rows that it did not have are gone."""
+        if self._put == len(self._rows):
+            return
+        gone = [key for key, row in self._rows.items() if row.seen != self.revision]
+        for key in gone:
+            self._removed.append((self.revision, self._rows.pop(key).number))
+        while len(self._removed) > self._removed_max:
+            self._complete_since = self._removed.popleft()[0]
+
+    def changes(self, after: int) -> Changes:
+        """Return what has changed after a revision. 0 stands for a reader that has nothing."""
+        whole = after < max(self._complete_since, 1) or after > self.revision
+        after = 0 if whole else after
+        rows = []
+        for row in reversed(self._rows.values()):
+            if row.revision <= after:
+                break
+            rows.append(row)
+        rows.sort(key=lambda row: row.number)
+        removed = [] if whole else [number for at, number in self._removed if at > after]
+        return Changes(
+            revision=self.revision,
+            whole=whole,
+            added=[[row.number, *row.fixed] for row in rows if row.born > after],
+            changed=[[row.number, *row.values] for row in rows],
+            removed=removed,
+        )

@@ -1,0 +1,122 @@
+"""The requests of clients that show a system live, as `holon dashboard` does, and the answers.
+
+Such a client asks about once a second, and gets only what has changed since. As in `messages`, the
+answers have plain values. Points in time are those of the system's own clock, in seconds: unlike
+ages, they do not change while nothing happens.
+"""
+
+from __future__ import annotations
+
+from dataclasses import field
+from typing import Any
+
+from holon_actors.actors.kernel.message import message
+
+__all__ = [
+    "ActorChanges",
+    "AskActor",
+    "FindActors",
+    "GetActorChanges",
+    "GetNodes",
+    "GetSystemLog",
+    "SystemLogLine",
+    "SystemLogPage",
+]
+
+
+@message(name="holon.admin.GetActorChanges")
+class GetActorChanges:
+    """Asks what has changed among the actors after `revision`; answered with `ActorChanges`.
+
+    0 asks for all actors. `table` is that of the last answer: an unknown one gets all actors, too.
+    """
+
+    revision: int = 0
+    table: str = ""
+
+
+@message(name="holon.admin.ActorChanges")
+class ActorChanges:
+    """The actors that have changed, as rows of plain values. Each begins with the actor's number.
+
+    - `added`: number, number of the parent (0 for none), name, class with its module.
+    - `changed`: number, state, unread messages, handled messages, restarts, class of the message
+      that is being handled ("" for none), when its handler began, when the oldest unread message
+      came. Without such a message the last two are None.
+    - `removed`: numbers only.
+
+    The part of `table` before the last dot is the same for all tables of a system, and of no other.
+    `whole` means that all rows known before are void. `total` also counts actors beyond the limit
+    of the table. `now` is the time on the system's clock, `took_s` how long the look took, and
+    `counts` the system's statistics. `usage` has "cpu_s" and "memory_bytes" of the process.
+    """
+
+    table: str
+    revision: int
+    whole: bool
+    now: float
+    took_s: float
+    total: int
+    counts: dict[str, int]
+    added: list[list[Any]] = field(default_factory=list)
+    changed: list[list[Any]] = field(default_factory=list)
+    removed: list[int] = field(default_factory=list)
+    usage: dict[str, float] = field(default_factory=dict)
+
+
+@message(name="holon.admin.FindActors")
+class FindActors:
+    """Asks for the paths of the actors whose class is one of `kinds`, such as
+    "holon_actors.mesh.node_actor.NodeActor". Answered with a dictionary of lists, by class.
+    """
+
+    kinds: list[str]
+
+
+@message(name="holon.admin.GetNodes")
+class GetNodes:
+    """Asks for the other nodes. Answered with a dictionary of "members" and "links", as in the
+    answer to `GetFacts`.
+    """
+
+
+@message(name="holon.admin.GetLog")
+class GetSystemLog:
+    """Asks for the last log lines of the process numbered above `after`; answered with
+    `SystemLogPage`.
+
+    If nobody could attach to the system locally, lines are kept from the first request on.
+    """
+
+    after: int = 0
+
+
+@message(name="holon.admin.LogLine")
+class SystemLogLine:
+    """A line of the log. `at` is in seconds since 1970."""
+
+    number: int
+    at: float
+    level: str
+    logger: str
+    text: str
+
+
+@message(name="holon.admin.LogPage")
+class SystemLogPage:
+    """Lines of the log, oldest first."""
+
+    lines: list[SystemLogLine]
+
+
+@message(name="holon.admin.AskActor")
+class AskActor:
+    """Passes `question` on to the actor at `path`; answered with `Asked`, which has the actor's
+    answer in plain values, or with `Refused`.
+
+    Unlike `Deliver`, it takes a message, and so needs no pydantic to make one from a text.
+    """
+
+    path: str
+    question: Any
+    timeout_s: float = 5.0

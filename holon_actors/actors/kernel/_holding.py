@@ -1,0 +1,73 @@
+"""Holds an actor, and lets it handle one message at a time, for `/system/admin`.
+
+A held actor keeps its mailbox and its place in the tree. It can be stopped and restarted, and stays
+held after a restart. All functions run on the event loop's thread.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._enqueue import spill
+from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS
+from holon_actors.actors.kernel._threads import ThreadCell
+from holon_actors.actors.kernel.envelopes import is_marker, opened
+
+__all__ = ["can_step", "handle_next", "hold", "is_held", "let_go"]
+
+
+def is_held(cell: Cell) -> bool:
+    """Return whether the actor is held."""
+    return bool(cell._gate & HELD)
+
+
+def hold(cell: Cell) -> None:
+    """Let the actor begin no further message. The one that it is at goes on."""
+    cell._gate |= HELD
+
+
+def let_go(cell: Cell) -> None:
+    """Let the actor handle its messages again."""
+    cell._gate &= ~HELD
+    cell._reschedule()
+
+
+def can_step(cell: Cell) -> bool:
+    """Return whether a held actor is at no message and at no step of its lifecycle."""
+    return not cell._gate & (BUSY | CONTROL | PAUSED)
+
+
+def handle_next(cell: Cell) -> Any:
+    """Let a held actor begin its next message or signal, and return that. Returns None if there is
+    none. Call it only after `can_step`.
+    """
+    while True:
+        if cell._gate & SIGNALS:
+            envelope = cell._next_signal()
+            if envelope is None:  # no longer wanted
+                continue
+            _begin(cell, envelope)
+            return envelope[0]
+        with cell._dispatcher.lock:
+            queue = spill(cell)
+        if not queue:
+            return None
+        item = queue.popleft()
+        if is_marker(item):  # a signal that was due behind the messages before it
+            cell._reach(item)
+            if not can_step(cell):
+                return item[0]
+            continue
+        cell._processed += 1
+        _begin(cell, item)
+        return opened(item)[0]
+
+
+def _begin(cell: Cell, item: Any) -> None:
+    if isinstance(cell, ThreadCell):
+        cell._run_in_thread(partial(cell._handle_one, item), cell._batch_done)
+        return
+    cell._dispatcher.run_now(cell, opened(item))
+    cell._processed -= 1  # `run_now` counts, too, and signals do not count

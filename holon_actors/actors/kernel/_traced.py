@@ -1,0 +1,259 @@
+"""Traces of messages: a span for each handler, with the trace of whoever sent the message.
+
+While nobody wants traces, nothing here is used. `actors.tracing` begins them: then the cells of the
+users' actors get a subclass whose `tell` looks for a trace in the context of the caller. The
+envelope of a message in a trace has the trace as a fourth part. The code that handles messages
+unpacks three, so such an envelope raises ValueError there, as a marker does (see `envelopes`), and
+`_handling.failed` hands it to `handle`. Other messages pay for one look at a context variable.
+
+The dispatcher (`_observed`) begins a trace with a message now and then.
+Actors on threads are in `_traced_threads`. Those in processes are in `process.traced_cell`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Generator
+from typing import Any, ClassVar, TypeVar
+
+from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
+from holon_actors.actors.kernel._gate import BATCH
+from holon_actors.actors.kernel._handling import conclude, failed
+from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel._termination import reject_late
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker, opened
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.tracer import Tracer
+
+__all__ = ["TracedCell", "handle", "record_message"]
+
+T = TypeVar("T")
+
+_LABELS_MAX = 10_000
+
+# To look up the method each time would take four times as long as to call it.
+_trace_here = current_trace.get
+_set_trace = current_trace.set
+
+
+class TracedCell(Cell):
+    """A cell whose messages may belong to a trace. A plain one turns into it and back, so it has no
+    fields.
+    """
+
+    __slots__ = ()
+
+    runs_on_loop: ClassVar[bool] = True  # the dispatcher begins its traces
+
+    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        if _trace_here() is not None:
+            self._post((message, sender, None))
+            return
+        # A copy of `Cell.tell`, as a call would cost more than the rest.
+        if sender is None and type(message) is not tuple and message is not None:
+            item = message
+        else:
+            item = (message, sender, None)
+        queue = self._queue
+        if queue is None:
+            queue = first_queue(self, item)
+            if queue is None:
+                return
+        refused = queue.append(item)
+        if refused is not None:
+            refuse(self, refused)
+        if self._queue is not queue:
+            reject_late(self, queue)
+        elif not self._scheduled:
+            self._scheduled = True
+            dispatcher = self._dispatcher
+            dispatcher.ready.append(self)
+            if not dispatcher.awake:
+                dispatcher.wake()
+
+    def _post(self, envelope: Envelope) -> None:
+        trace = current_trace.get()
+        if trace is not None and trace.sampled and self._has_queue():
+            envelope = (*envelope, trace)  # type: ignore[assignment]  # see the module
+        super()._post(envelope)
+
+    def _envelope(self, message: Any, sender: ActorRef[Any] | None) -> Any:
+        trace = current_trace.get()
+        if trace is None or not trace.sampled:
+            return message, sender, None
+        return message, sender, None, trace
+
+    def run_traced(self, envelope: Envelope, tracer: Tracer) -> bool:
+        """Put an ask that could be handled at once into the mailbox, if it belongs to a trace or
+        begins one. Returns whether it was.
+        """
+        trace = current_trace.get()
+        if trace is None:
+            tracer.left -= 1
+            if tracer.left >= 0:
+                return False
+            trace = tracer.begin()
+            if trace is None:
+                return False
+            trace.span_id = ""  # no span is above that of the message
+        if not trace.sampled or not self._has_queue():
+            return False
+        super()._post((*envelope, trace))  # type: ignore[arg-type]  # see the module
+        return True
+
+    def begin_traces(self, tracer: Tracer) -> int:
+        """Handle the next messages, and let a trace begin with each that is in none, as long as the
+        tracer wants more. Returns how many it were. Called ahead of a turn, which does the rest.
+        """
+        for count in range(BATCH):
+            if tracer.left > 0 or self._gate or not self._has_queue() or not self._queue:
+                return count
+            item: Any = self._queue.popleft()
+            if is_marker(item):
+                self._queue.extendleft((item,))
+                return count
+            tracer.left -= 1
+            self._processed += 1
+            if type(item) is tuple and len(item) == 4:
+                handle(self, item)
+            else:
+                message, sender, answer = opened(item)
+                _handle(self, message, sender, answer, tracer, tracer.begin())
+        return BATCH
+
+    def traced(self, awaitable: Awaitable[T], tracer: Tracer) -> Awaitable[T]:
+        """Return what a handler waits for, in a trace that begins with its message if it is time
+        for one. For the messages that the task of a waiting handler takes without a turn.
+        """
+        if type(awaitable) is _Wait:
+            return awaitable
+        tracer.left -= 1
+        if tracer.left >= 0:
+            return awaitable
+        message_type = type(opened(self._current)[0])
+        begun = tracer.begin()
+        if begun is None:
+            return awaitable
+        return _Wait(self, message_type, tracer, begun, "", self._began, awaitable)
+
+    def _has_queue(self) -> bool:
+        """Make the queue, as an actor's very first message has no place for a trace. Returns False
+        if the actor has ended.
+        """
+        if self._queue is None:
+            with self._dispatcher.lock:
+                if self._state is State.STOPPED:
+                    return False
+                spill(self)
+        return True
+
+
+def handle(cell: Cell, item: Any) -> None:
+    """Handle a message that belongs to a trace, and record its span."""
+    message, sender, answer, above = item
+    tracer = cell.system._tracer
+    if tracer is None or not tracer.admits(above):  # or traces have ended since it was sent
+        _handle(cell, message, sender, answer)
+    else:
+        _handle(cell, message, sender, answer, tracer, above.child(tracer.rng), above.span_id)
+
+
+def _handle(
+    cell: Cell,
+    message: Any,
+    sender: Any,
+    answer: Any,
+    tracer: Tracer | None = None,
+    own: TraceContext | None = None,
+    parent_id: str = "",
+) -> None:
+    """Handle a message, with a tracer as the span `own`."""
+    envelope = cell._current = (message, sender, answer)
+    try:
+        if tracer is None or own is None:
+            result = cell.handler()(message, sender)
+        else:
+            result = _traced(cell, message, sender, tracer, own, parent_id)
+        if result is not None or answer is not None:
+            conclude(cell, envelope, result)
+    except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+        failed(cell, envelope, error)
+
+
+def _traced(
+    cell: Cell, message: Any, sender: Any, tracer: Tracer, own: TraceContext, parent_id: str
+) -> Any:
+    """Call the handler within a trace, and return what it returns."""
+    began = tracer.clock()
+    before = _trace_here()
+    _set_trace(own)
+    try:
+        result = cell.handler()(message, sender)
+    except BaseException as error:
+        record_message(cell, type(message), tracer, own, parent_id, began, error)
+        raise
+    finally:
+        _set_trace(before)
+    if result is not None and hasattr(result, "__await__"):
+        return _Wait(cell, type(message), tracer, own, parent_id, began, result)
+    record_message(cell, type(message), tracer, own, parent_id, began, None)
+    return result
+
+
+class _Wait:
+    """What a handler waits for within a trace."""
+
+    __slots__ = ("_awaitable", "_own", "_span")
+
+    def __init__(
+        self,
+        cell: Cell,
+        message_type: type,
+        tracer: Tracer,
+        own: TraceContext,
+        parent_id: str,
+        began: float,
+        awaitable: Awaitable[Any],
+    ) -> None:
+        self._span = cell, message_type, tracer, own, parent_id, began
+        self._own = own
+        self._awaitable = awaitable
+
+    def __await__(self) -> Generator[Any, Any, Any]:
+        return self._finish().__await__()
+
+    async def _finish(self) -> Any:
+        """Wait, in a task that also handles messages of other traces."""
+        before = _trace_here()
+        _set_trace(self._own)
+        error: BaseException | None = None
+        try:
+            return await self._awaitable
+        except BaseException as raised:
+            error = raised
+            raise
+        finally:
+            _set_trace(before)
+            record_message(*self._span, error)
+
+
+def record_message(
+    cell: Cell,
+    message_type: type,
+    tracer: Tracer,
+    own: TraceContext,
+    parent_id: str,
+    began: float,
+    error: BaseException | None,
+) -> None:
+    """Record the span of a message that was handled."""
+    key = cell._uid, message_type
+    labels = tracer.labels.get(key)
+    if labels is None:
+        if len(tracer.labels) >= _LABELS_MAX:
+            tracer.labels.clear()
+        kind = getattr(cell, "_kind", cell._cls.__name__)  # a process actor has a proxy here
+        title = f"{kind} {message_type.__name__}"
+        labels = tracer.labels[key] = title, {"actor": cell.path}
+    tracer.record(own, parent_id, labels[0], "message", began, error, labels[1])

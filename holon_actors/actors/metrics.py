@@ -1,0 +1,160 @@
+"""The metrics of an actor system: its actors, their mailboxes and handlers, and its links.
+
+What runs on the system, such as an engine, adds its own: see `ActorSystem._metric_sources`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING
+
+from holon_actors.actors.kernel import reasons
+from holon_actors.actors.kernel._inspect import oldest_arrival
+from holon_actors.actors.kernel._meter import BOUNDS_S, HandlerTimes
+from holon_actors.actors.kernel._observed import measure
+from holon_actors.actors.remote.session import Phase
+from holon_actors.metric_values import Distribution, Metric, Readings
+
+if TYPE_CHECKING:
+    from holon_actors.actors.remote.conversation import Conversation
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["METRICS", "read_system"]
+
+ACTORS = Metric("holon_actors", "gauge", "Living actors, by class.", ("actor",))
+SPAWNED = Metric("holon_actors_spawned_total", "counter", "Actors that were ever spawned.")
+UNREAD = Metric("holon_unread_messages", "gauge", "Messages in mailboxes.", ("actor",))
+OLDEST = Metric(
+    "holon_oldest_unread_seconds",
+    "gauge",
+    "The time for which the oldest unread message has waited.",
+    ("actor",),
+    largest=True,
+)
+HANDLERS = Metric(
+    "holon_handler_seconds",
+    "histogram",
+    "The time that handlers take for a message, waits included. Measured from the first look on.",
+    ("actor",),
+)
+FAILURES = Metric("holon_actor_failures_total", "counter", "Errors raised by handlers and hooks.")
+RESTARTS = Metric(
+    "holon_actor_restarts_total", "counter", "Restarts by supervisors, by class.", ("actor",)
+)
+DEAD_LETTERS = Metric(
+    "holon_dead_letters_total", "counter", "Messages that no actor has handled.", ("reason",)
+)
+LATE_ANSWERS = Metric(
+    "holon_late_answers_total", "counter", "Answers that came after their ask had ended."
+)
+LINK_UP = Metric("holon_link_up", "gauge", "1 if the link to a node is up, else 0.", ("peer",))
+LINK_WAITING = Metric(
+    "holon_link_unacknowledged_messages",
+    "gauge",
+    "Messages that a node has not acknowledged yet.",
+    ("peer",),
+)
+LINK_PACKETS = Metric(
+    "holon_link_packets_total", "counter", "Packets sent to a node since the link is up.", ("peer",)
+)
+LINK_ROUND_TRIP = Metric(
+    "holon_link_round_trip_seconds",
+    "gauge",
+    "The time from a packet to its acknowledgement.",
+    ("peer",),
+    largest=True,
+)
+LINK_SILENT = Metric(
+    "holon_link_silent_seconds",
+    "gauge",
+    "The time since anything came from a node.",
+    ("peer",),
+    largest=True,
+)
+
+_REASONS = tuple(getattr(reasons, name) for name in reasons.__all__)
+
+METRICS = (
+    *(ACTORS, SPAWNED, UNREAD, OLDEST, HANDLERS, FAILURES, RESTARTS, DEAD_LETTERS, LATE_ANSWERS),
+    *(LINK_UP, LINK_WAITING, LINK_PACKETS, LINK_ROUND_TRIP, LINK_SILENT),
+)
+
+
+def read_system(system: ActorSystem) -> Readings:
+    """Return the metrics of a system and of all that runs on it. Any thread may call this.
+
+    The first call begins to measure the times of handlers. A system that has ended, or was never
+    used, has no metrics.
+    """
+    readings = Readings()
+    if system._loop is not None and not system._loop.is_closed():
+        system._from_loop(_read, system, readings)
+    return readings
+
+
+def _read(system: ActorSystem, readings: Readings) -> None:
+    readings.declare(*METRICS[:9])
+    _read_actors(system, readings)
+    _read_counts(system, readings)
+    _read_handlers(measure(system._dispatcher), readings)
+    if system._node is not None:
+        for conversation in system._node.conversations():
+            _read_link(conversation, readings)
+    for source in tuple(system._metric_sources):
+        source(readings)
+
+
+def _read_actors(system: ActorSystem, readings: Readings) -> None:
+    """Add the actors and their mailboxes. This looks at every actor, in one step."""
+    now = system.clock()
+    actors: defaultdict[type, int] = defaultdict(int)
+    unread: defaultdict[type, int] = defaultdict(int)
+    oldest: defaultdict[type, float] = defaultdict(float)
+    pending = [child for root in system._roots() for child in (root._children or {}).values()]
+    while pending:
+        cell = pending.pop()
+        cls = cell._cls
+        actors[cls] += 1
+        if cell._children:
+            pending.extend(cell._children.values())
+        if cell._queue or cell._first is not None:
+            unread[cls] += cell.depth
+            came = oldest_arrival(cell)
+            if came is not None:
+                oldest[cls] = max(oldest[cls], now - came)
+    for cls, count in actors.items():
+        readings.add(ACTORS, count, cls.__name__)
+        readings.add(UNREAD, unread[cls], cls.__name__)
+        readings.add(OLDEST, oldest[cls], cls.__name__)
+
+
+def _read_counts(system: ActorSystem, readings: Readings) -> None:
+    counted = system.statistics()
+    readings.add(SPAWNED, counted.spawned)
+    readings.add(FAILURES, counted.failures)
+    readings.add(LATE_ANSWERS, counted.late_answers)
+    for cls, count in system._restarts.items():
+        readings.add(RESTARTS, count, cls.__name__)
+    for reason in _REASONS:  # from the start, or a rate would miss the first of its kind
+        readings.add(DEAD_LETTERS, system._letters[reason], reason)
+
+
+def _read_handlers(times: HandlerTimes, readings: Readings) -> None:
+    for cls, counts in times.counts.items():
+        taken = Distribution(BOUNDS_S, tuple(counts), times.seconds[cls])
+        readings.add(HANDLERS, taken, cls.__name__)
+
+
+def _read_link(conversation: Conversation, readings: Readings) -> None:
+    session = conversation.session
+    peer = session.peer.name if session.peer is not None else conversation.link.expected
+    label = f"{peer}@{conversation.link.endpoint}" if peer else conversation.link.endpoint
+    readings.add(LINK_UP, int(session.phase is Phase.UP), label)
+    readings.add(LINK_WAITING, session.held[0], label)
+    if session.phase is not Phase.UP:
+        return
+    window = session.send_window
+    readings.add(LINK_PACKETS, window.next_number - 1, label)
+    readings.add(LINK_SILENT, session.silent_s(conversation.clock()), label)
+    if window.round_trip_s is not None:
+        readings.add(LINK_ROUND_TRIP, window.round_trip_s, label)

@@ -1,0 +1,63 @@
+"""Sends the trace of a message along with it, to nodes that understand that.
+
+While nobody records traces, `Conversation.tell` is the method of `Outbound`, and nothing here is
+called.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from holon_transports import CodecError
+
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.remote import envelopes
+from holon_actors.actors.remote.packets import BAGGAGE, TRACES
+from holon_actors.trace_context import current_trace
+
+if TYPE_CHECKING:
+    from holon_actors.actors.remote.conversation import Conversation
+    from holon_actors.actors.remote.remote_ref import RemoteRef
+
+__all__ = ["outside_traces", "tell_of", "with_trace"]
+
+_trace_here = current_trace.get
+
+
+def tell_of(conversation: Conversation) -> Callable[..., None]:
+    """Return what `conversation.tell` has to be now."""
+    tell = conversation.outbound.tell
+    return tell if conversation.system._tracer is None else partial(_tell, conversation)
+
+
+def outside_traces(put: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
+    """Return a `put` for a run of messages that takes none which belongs to a trace."""
+    return lambda run, message: _trace_here() is None and put(run, message)
+
+
+def with_trace(conversation: Conversation, header: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Return the header of an envelope, within one that has the trace if there is any."""
+    trace, peer = _trace_here(), conversation.session.peer
+    if trace is None or not trace.sampled or peer is None or TRACES not in peer.capabilities:
+        return header
+    state = trace.state
+    if trace.baggage and BAGGAGE in peer.capabilities:
+        state += "\n" + trace.baggage
+    return (envelopes.TRACED, trace.traceparent, state, *header)
+
+
+def _tell(
+    conversation: Conversation, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None
+) -> None:
+    outbound = conversation.outbound
+    if _trace_here() is None or outbound.room <= 0:
+        outbound.tell(ref, message, sender)
+        return
+    source = 0 if sender is None else outbound.source(sender)
+    header = with_trace(conversation, (envelopes.TELL, outbound.target(ref), source))
+    try:
+        outbound.tell_alone(ref, message, sender, header)
+    except CodecError as error:
+        outbound._unsent(ref, sender, [(message, error)])

@@ -1,0 +1,80 @@
+"""Begins and ends the traces of messages in an actor system."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._observed import use_tracer
+from holon_actors.actors.kernel._threads import ThreadCell
+from holon_actors.actors.kernel._traced import TracedCell
+from holon_actors.actors.kernel._traced_threads import TracedThreadCell
+from holon_actors.actors.process.cell import ProcessCell
+from holon_actors.actors.process.traced_cell import TracedProcessCell
+from holon_actors.actors.remote.traced_messages import tell_of
+from holon_actors.trace_context import current_trace
+from holon_actors.tracer import Tracer, current_tracer
+
+if TYPE_CHECKING:
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["trace_actors", "untrace_actors"]
+
+# The kinds of cells that can be traced, and what they turn into.
+_TRACED: dict[type[Cell], type[Cell]] = {
+    Cell: TracedCell,
+    ThreadCell: TracedThreadCell,
+    ProcessCell: TracedProcessCell,
+}
+_PLAIN = {traced: plain for plain, traced in _TRACED.items()}
+
+# The parts of Holon that are actors themselves. Their messages would hide those of the program.
+_OWN = ("runtime", "mesh", "distributed", "integrations", "actors.admin", "actors.remote")
+_OWN_MODULES = tuple(f"holon_actors.{part}." for part in _OWN)
+
+
+def trace_actors(system: ActorSystem, tracer: Tracer) -> None:
+    """Give the messages of all users' actors to `tracer`, also of those that are spawned later."""
+    # A variable that is set is found several times as fast as one that is not.
+    current_trace.set(current_trace.get())
+    system._context.run(current_trace.set, None)  # else all turns would belong to this trace
+    system._context.run(current_tracer.set, tracer)
+    system._tracer = tracer
+    use_tracer(system._dispatcher, tracer)
+    system._instruments = (*system._instruments, _attach)
+    for cell in _cells(system):
+        _attach(cell)
+    _switch_links(system)
+
+
+def untrace_actors(system: ActorSystem) -> None:
+    """Undo `trace_actors`."""
+    system._tracer = None
+    use_tracer(system._dispatcher, None)
+    system._context.run(current_tracer.set, None)
+    _switch_links(system)
+    system._instruments = tuple(each for each in system._instruments if each is not _attach)
+    for cell in _cells(system):
+        plain = _PLAIN.get(type(cell))
+        if plain is not None:
+            cell.__class__ = plain
+
+
+def _switch_links(system: ActorSystem) -> None:
+    """Let the links to other nodes begin or end to send traces along."""
+    if system._node is not None:
+        for conversation in system._node.conversations():
+            conversation.tell = tell_of(conversation)
+
+
+def _cells(system: ActorSystem) -> list[Cell]:
+    found = list(system._roots())
+    for cell in found:  # grows while it is read
+        found.extend((cell._children or {}).values())
+    return found
+
+
+def _attach(cell: Cell) -> None:
+    traced = _TRACED.get(type(cell))
+    if traced is not None and not cell._cls.__module__.startswith(_OWN_MODULES):
+        cell.__class__ = traced

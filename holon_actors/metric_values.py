@@ -1,0 +1,129 @@
+"""Metrics: what each is called and means, and what all of them read at one moment.
+
+A part of the system declares its metrics as constants, and has a function that adds their values
+to `Readings`. Nothing is counted twice for that: the function reads the state that the part has
+anyway. `Readings.text()` is the text format of Prometheus, which needs no library.
+
+Values with the same labels add up, so that the readings of several systems in one process can be
+taken together. Of a metric with `largest`, such as an age, the highest value is kept.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from operator import add
+from typing import Literal, TypeAlias
+
+__all__ = ["Distribution", "Metric", "Readings", "Source", "Value"]
+
+
+@dataclass(frozen=True, slots=True)
+class Metric:
+    """A metric, as a table of all metrics describes it."""
+
+    name: str
+    kind: Literal["counter", "gauge", "histogram"]
+    meaning: str
+    labels: tuple[str, ...] = ()
+    largest: bool = False  # of several values, the highest counts and not the sum
+
+
+@dataclass(frozen=True, slots=True)
+class Distribution:
+    """The value of a histogram."""
+
+    bounds: Sequence[float]  # the upper bounds of the classes
+    counts: Sequence[int]  # by class; one more than bounds, for what is above all of them
+    total: float
+
+    def __add__(self, other: Distribution) -> Distribution:
+        counts = list(map(add, self.counts, other.counts))
+        return Distribution(self.bounds, counts, self.total + other.total)
+
+
+Value: TypeAlias = float | Distribution
+
+
+class Readings:
+    """The values of metrics at one moment, by their labels."""
+
+    def __init__(self) -> None:
+        self._values: dict[Metric, dict[tuple[str, ...], Value]] = {}
+        self._texts: list[str] = []
+
+    def add(self, metric: Metric, value: Value, *labels: str) -> None:
+        """Add a value, with one label for each of `metric.labels`."""
+        assert len(labels) == len(metric.labels), metric.name
+        values = self._values.setdefault(metric, {})
+        known = values.get(labels)
+        if known is None:
+            values[labels] = value
+        elif isinstance(known, Distribution):
+            assert isinstance(value, Distribution)
+            values[labels] = known + value
+        else:
+            assert not isinstance(value, Distribution)
+            values[labels] = max(known, value) if metric.largest else known + value
+
+    def declare(self, *metrics: Metric) -> None:
+        """Have metrics in the text although they may have no value yet."""
+        for metric in metrics:
+            self._values.setdefault(metric, {})
+
+    def drop(self, *metrics: Metric) -> None:
+        """Remove metrics with all their values."""
+        for metric in metrics:
+            self._values.pop(metric, None)
+
+    def take(self, other: Readings) -> None:
+        """Add all that another object has."""
+        for metric, values in other:
+            self.declare(metric)
+            for labels, value in values.items():
+                self.add(metric, value, *labels)
+        self._texts += other._texts
+
+    def add_text(self, text: str) -> None:
+        """Add metrics that exist as text only, such as those of another library."""
+        self._texts.append(text)
+
+    def __iter__(self) -> Iterator[tuple[Metric, dict[tuple[str, ...], Value]]]:
+        """Iterate over the metrics with their values by label."""
+        return iter(self._values.items())
+
+    def value(self, metric: Metric, *labels: str) -> Value | None:
+        """Return a value, or None if there is none."""
+        return self._values.get(metric, {}).get(labels)
+
+    def text(self) -> str:
+        """Return everything in the text format of Prometheus."""
+        lines = []
+        for metric, values in self._values.items():
+            lines.append(f"# HELP {metric.name} {metric.meaning}")
+            lines.append(f"# TYPE {metric.name} {metric.kind}")
+            for labels, value in values.items():
+                lines += _samples(metric, labels, value)
+        return "\n".join([*lines, ""]) + "".join(self._texts)
+
+
+Source: TypeAlias = Callable[[Readings], None]
+
+
+def _samples(metric: Metric, labels: tuple[str, ...], value: Value) -> Iterator[str]:
+    pairs = [f'{n}="{_escaped(text)}"' for n, text in zip(metric.labels, labels, strict=True)]
+    braces = f"{{{','.join(pairs)}}}" if pairs else ""
+    if not isinstance(value, Distribution):
+        yield f"{metric.name}{braces} {value if isinstance(value, int) else f'{value:.6f}'}"
+        return
+    counts = list(accumulate(value.counts))
+    for bound, count in zip((*map("{:g}".format, value.bounds), "+Inf"), counts, strict=True):
+        inside = ",".join([*pairs, f'le="{bound}"'])
+        yield f"{metric.name}_bucket{{{inside}}} {count}"
+    yield f"{metric.name}_sum{braces} {value.total:.6f}"
+    yield f"{metric.name}_count{braces} {counts[-1]}"
+
+
+def _escaped(text: str) -> str:
+    return text.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")

@@ -1,0 +1,94 @@
+"""The spans of flows in traces that cross actors and hosts.
+
+An execution that belongs to such a trace is recorded like one that was submitted with
+`trace=True`. When it has ended, its spans go to the tracer of the actor system.
+"""
+
+from __future__ import annotations
+
+from asyncio import Future
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.trace import Trace
+from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.tracer import SpanKind, Tracer, current_tracer
+
+if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
+    from holon_actors.runtime.engine import Engine
+
+__all__ = ["follow_call", "trace_execution", "tracer_of"]
+
+# That of `Execution` is for flows that wait for others.
+_add_done_callback = Future.add_done_callback
+
+
+def tracer_of(engine: Engine) -> Tracer | None:
+    """Return the tracer of an engine's system, or None if nobody wants traces of it."""
+    system: ActorSystem | None = getattr(engine, "system", None)  # none before the start
+    return None if system is None else system._tracer
+
+
+def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
+    """Record the nodes of a new execution, if it belongs to a trace that is recorded or begins
+    one.
+    """
+    context = execution.context
+    above = context.get(current_trace)
+    if above is None:
+        above = tracer.draw()
+        above.span_id = ""  # no span is above those of the flow
+        context.run(current_trace.set, above)
+    if not above.sampled:
+        return
+    context.run(current_tracer.set, tracer)
+    trace = execution.trace = Trace(execution.flow.meta.name)
+    trace._begin_global(above, tracer.rng.getrandbits(64))
+
+    def end(ended: Future[Any]) -> None:
+        _record_nodes(execution, trace, above, tracer)
+
+    _add_done_callback(execution, end)
+
+
+def _record_nodes(
+    execution: Execution[Any], trace: Trace, above: TraceContext, tracer: Tracer
+) -> None:
+    if not trace.spans:  # it never began, or its process was lost
+        own = above.child(tracer.rng)
+        _record_whole(execution, own, above.span_id, "node", tracer)
+        return
+    for span in trace.spans:
+        began = execution.submitted + span.start
+        tracer.record(
+            trace._context_of(span.id),
+            above.span_id if span.parent is None else trace._context_of(span.parent).span_id,
+            span.name,
+            "node",
+            began,
+            span.error,
+            {"flow": trace.flow, "path": span.path, "attempt": span.attempt},
+            ended=began + span.duration,
+        )
+
+
+def follow_call(
+    execution: Execution[Any], own: TraceContext, parent_id: str, tracer: Tracer
+) -> None:
+    """Record the span `own` of a call that came in, when its execution has ended."""
+
+    def end(ended: Future[Any]) -> None:
+        _record_whole(execution, own, parent_id, "served", tracer)
+
+    _add_done_callback(execution, end)
+
+
+def _record_whole(
+    execution: Execution[Any], own: TraceContext, parent_id: str, kind: SpanKind, tracer: Tracer
+) -> None:
+    error: BaseException | str | None = "cancelled"
+    if not execution.cancelled():
+        error = execution.exception()
+    name, began = execution.flow.meta.name, execution.submitted
+    tracer.record(own, parent_id, name, kind, began, error, {"engine": execution.host.name})

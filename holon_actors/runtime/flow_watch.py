@@ -1,0 +1,103 @@
+"""Measures the flows of an engine while somebody watches it, as `holon dashboard` does.
+
+Every execution is counted. Of the nodes, only those of a sample are timed, as a probe costs each
+node a microsecond or two. Nothing is kept for a single execution, so flows may run any number of
+times.
+
+The watch ends by itself when nobody has asked for a while.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.flows import FlowGraph
+from holon_actors.runtime.node_timings import NODES_MAX, NodeTimings, Timing
+
+if TYPE_CHECKING:
+    from holon_actors.flows import Flow
+    from holon_actors.runtime.execution import Execution
+
+__all__ = ["FlowWatch"]
+
+IDLE_S = 90.0  # longer than the longest pause of a dashboard
+_FLOWS_MAX = 50
+_SAMPLE_EVERY_S = 0.01
+
+
+class _Watched:
+    """What is known of one flow."""
+
+    def __init__(self, flow: Flow[Any, Any]) -> None:
+        self.flow = flow
+        self.begun = 0
+        self.whole = Timing()
+        self.nodes: dict[str, Timing] = {}
+        self.sampled_at: float | None = None
+        self._graph: tuple[Flow[Any, Any], FlowGraph] | None = None
+
+    def plain(self) -> dict[str, Any]:
+        """Return everything as the types of JSON."""
+        if self._graph is None or self._graph[0] is not self.flow:
+            self._graph = self.flow, self.flow.graph()
+        graph = self._graph[1]
+        return {
+            "name": self.flow.meta.name,
+            "running": self.begun - self.whole.runs,
+            **self.whole.plain(),
+            "nodes": [
+                {
+                    "id": node.id,
+                    "name": node.name,
+                    "kind": node.kind,
+                    "parent": node.parent,
+                    "role": node.role,
+                    "timing": None if timing is None else timing.plain(),
+                }
+                for node in graph.nodes[:NODES_MAX]
+                for timing in (self.nodes.get(node.id),)
+            ],
+            "edges": [[edge.source, edge.target] for edge in graph.edges],
+        }
+
+
+class FlowWatch:
+    """Counts the executions of an engine by flow. `clock` is that of the event loop."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._asked = clock()
+        self._flows: dict[str, _Watched] = {}
+
+    @property
+    def is_over(self) -> bool:
+        """True if nobody has asked for a while."""
+        return self._clock() - self._asked > IDLE_S
+
+    def begins(self, execution: Execution[Any]) -> None:
+        """Take note of an execution that has just been made."""
+        name = execution.flow.meta.name
+        watched = self._flows.pop(name, None) or _Watched(execution.flow)
+        self._flows[name] = watched  # at the end: the flow that was not used longest is the first
+        if len(self._flows) > _FLOWS_MAX:
+            del self._flows[next(iter(self._flows))]
+        watched.flow = execution.flow
+        watched.begun += 1
+        now = execution.submitted
+        last = watched.sampled_at
+        if last is None or now - last >= _SAMPLE_EVERY_S:
+            watched.sampled_at = now
+            execution.trace = NodeTimings(name, watched.nodes)
+
+        def ended(execution: Any) -> None:
+            watched.whole.add(self._clock() - now, execution.status != "succeeded")
+
+        # Not `Execution`'s own method, which takes the caller for one that waits for the result.
+        asyncio.Future.add_done_callback(execution, ended)
+
+    def describe(self) -> list[dict[str, Any]]:
+        """Return what is known of each flow, in plain values. Keeps the watch going."""
+        self._asked = self._clock()
+        return [watched.plain() for watched in self._flows.values()]

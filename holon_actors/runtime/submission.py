@@ -1,0 +1,205 @@
+"""Takes flows into an engine: makes their `Execution`, and starts at once what need not wait.
+
+Usually the scheduler plans in the next turn of the event loop, and an executor runs the flow after
+that. `submit_now` leaves both out if there is a free slot and nothing that could come first. The
+flow then begins in the caller. One that ends without waiting has its result when `submit_now`
+returns. An executor takes over the rest of one that waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from contextvars import Context, copy_context
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.flows import Flow, Isolation, coerce_input
+from holon_actors.interrupts import is_from_user
+from holon_actors.runtime.attempt import Clock, Outcome, begin, drive, perform
+from holon_actors.runtime.errors import EngineOverloaded
+from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.flow_spans import trace_execution
+from holon_actors.runtime.messages import AnyLease, RunLease
+from holon_actors.runtime.nesting import (
+    current_execution,
+    inherit,
+    inherited_deadline,
+    retried_elsewhere,
+)
+from holon_actors.runtime.options import PriorityLevel, check_seconds, level_of
+from holon_actors.runtime.planner import SLICE_S
+from holon_actors.runtime.trace import Trace
+
+if TYPE_CHECKING:
+    from holon_actors.runtime.engine import Engine
+    from holon_actors.runtime.engine_state import EngineState
+
+__all__ = ["make_execution", "submit_now"]
+
+T = TypeVar("T")
+
+_NO_CONTEXT = Context()
+
+
+def make_execution(
+    engine: Engine,
+    flow: Flow[Any, T],
+    value: Any,
+    timeout: float | None,
+    priority: PriorityLevel = "normal",
+    isolation: Isolation | None = None,
+    trace: bool = False,
+) -> Execution[T]:
+    """Check what `Engine.submit` was given, and return the execution, which is in no queue yet."""
+    where = engine._isolations.isolation_of(flow, isolation)
+    if timeout is not None:
+        check_seconds("timeout", timeout)
+    value = coerce_input(flow, value)
+    now = engine._loop.time()
+    workload = engine._workload
+    try:
+        workload.planner.check_room(now)
+    except EngineOverloaded:
+        workload.counters.rejected += 1
+        raise
+    execution = _new(engine, flow, value, where, now, timeout)
+    if priority != "normal":
+        execution.level = level_of(priority)
+    if trace and type(execution.trace) is not Trace:  # `NodeTimings` keep no spans
+        execution.trace = Trace(flow.meta.name)
+    parent = current_execution.get()
+    # A parent that is done but still has a lease is cleaning up after a cancellation.
+    if parent is not None and parent.done() and parent.lease is None:
+        parent = None  # this is a task that the flow left behind
+    if parent is not None or inherited_deadline.get() is not None:
+        inherit(execution, parent, now)
+    return execution
+
+
+def _new(
+    engine: Engine, flow: Flow[Any, T], value: Any, where: str, now: float, timeout: float | None
+) -> Execution[T]:
+    engine._number += 1
+    execution: Execution[T] = Execution(
+        engine._workload, engine._number, flow, value, where, copy_context(), now, engine._loop
+    )
+    if timeout is not None:
+        execution.timeout = timeout
+        execution.deadline = now + timeout
+        if where == "thread":
+            engine._isolations.warn_unstoppable(flow)
+    execution.may_retry = execution.retried_above = engine._retries
+    if retried_elsewhere.get():
+        execution.may_retry, execution.retried_above = False, True
+    if engine._flow_watch is not None:
+        engine._watch_flow(execution)
+    tracer = engine.system._tracer
+    if tracer is not None:
+        trace_execution(execution, tracer)
+    return execution
+
+
+def submit_now(
+    engine: Engine, flow: Flow[Any, T], value: Any, *, timeout: float | None = None
+) -> Execution[T]:
+    """Like `Engine.submit`, but the flow may have begun, and ended, when this returns."""
+    engine._check_open()
+    where = engine._isolations.isolation_of(flow, None)
+    now = engine.system._dispatcher.clock()
+    if _may_start(engine, where, now, timeout):
+        execution = _new(engine, flow, coerce_input(flow, value), where, now, timeout)
+        _start(engine, execution, engine._planner.leases.grant(where, deque(), now))
+    else:
+        execution = make_execution(engine, flow, value, timeout)
+        engine._workload.accept(execution, execution.submitted)
+    return execution
+
+
+def _may_start(engine: Engine, where: str, now: float, timeout: float | None) -> bool:
+    state = engine._engine_state
+    return (
+        # An executor has to take over if the flow waits.
+        (where == "inline" or (where == "loop" and state.executor_pool.idle_count > 0))
+        and engine._planner.is_open
+        and state.limits is None
+        and state.at_once_until - now <= SLICE_S
+        and (timeout is None or timeout > 0)
+        and current_execution.get() is None
+        and inherited_deadline.get() is None
+    )
+
+
+def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
+    state, workload, clock = engine._engine_state, engine._workload, engine.system._dispatcher.clock
+    began = execution.submitted
+    workload.enter(execution, began)
+    begin(execution, lease, began)
+    task = None
+    try:
+        if lease.isolation == "inline":
+            _run_inline(state, execution, clock)
+        else:
+            task = engine.system._handlers.start(_run_on_loop(state, execution, lease, clock))
+    finally:
+        ended = clock()
+        if task is None:
+            workload.finish_first_step(lease, ended)
+    took_s = ended - began
+    state.at_once_until = max(state.at_once_until, began) + 2 * took_s
+    if took_s > engine.system._dispatcher._slow_s:
+        engine.system._log.blocking_flow(execution.flow.meta.name, took_s)
+    if not execution.done():
+        workload.watch_deadline(execution)  # it waits, or will be tried again
+    elif task is None:
+        # They refer to each other, and would be left to the garbage collector.
+        execution.context = _NO_CONTEXT
+    if task is not None:
+        _hand_over(state, execution, lease, task)
+
+
+def _run_inline(state: EngineState, execution: Execution[Any], clock: Clock) -> None:
+    try:
+        result = perform(execution, clock)
+    except BaseException as error:
+        state.settle(execution, False, error)
+        if is_from_user(error):  # a Ctrl-C ends the program
+            raise
+    else:
+        state.settle(execution, True, result)
+
+
+async def _run_on_loop(
+    state: EngineState, execution: Execution[Any], lease: AnyLease, clock: Clock
+) -> None:
+    """Run an async flow in the current task, and record its outcome."""
+    # The task has a context of its own. asyncio begins to wait for a future there, and a nested
+    # execution then looks for its parent.
+    before = current_execution.get()
+    current_execution.set(execution)
+    interrupt = None
+    outcome: Outcome
+    try:
+        outcome = await steps_in(execution.context, drive(execution, clock))
+    except KeyboardInterrupt as error:  # a Ctrl-C, as `drive` returns all other errors
+        interrupt, outcome = error, (False, error)
+    current_execution.set(before)  # the task may be used again
+    if execution.lease is lease:  # else its executor has crashed
+        state.settle(execution, *outcome)
+    if interrupt is not None:
+        raise interrupt
+
+
+def _hand_over(
+    state: EngineState, execution: Execution[Any], lease: AnyLease, task: asyncio.Task[None]
+) -> None:
+    """Let an executor supervise a flow that waits."""
+    execution.stop = task.cancel
+    if execution.withdrawn:  # the flow has cancelled itself before it waited
+        task.cancel()
+    executor = state.executor_pool.assign("loop", lease)
+    if executor is None:  # the flow has killed the one that was idle
+        task.add_done_callback(lambda _: state.workload.finish(lease, 1))
+        return
+    lease.executor = executor
+    executor.tell(RunLease(lease, task))

@@ -1,0 +1,94 @@
+"""Which trace a call belongs to, as W3C Trace Context tells it: `traceparent` and `tracestate`.
+
+Each hop keeps the trace's id and gives its own part an id of its own. A header that is malformed is
+dropped, and a new trace begins, as the standard asks for. W3C `baggage` goes along unchanged.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextvars import ContextVar
+from dataclasses import dataclass
+
+from holon_actors.random_source import RandomSource
+
+__all__ = ["TraceContext", "current_trace", "valid_baggage"]
+
+_HEADER = re.compile(r"([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?")
+_NEITHER_ZERO = 1 << 64 | 1  # an id of zeros only would be malformed
+_STATE_MAX = 512  # characters; a longer one is dropped, as the standard allows
+# Characters. The standard has 8,192, but servers of HTTP and gRPC refuse calls with that many.
+_BAGGAGE_MAX = 4_096
+
+
+@dataclass(slots=True)  # not frozen, as one is made for each hop, and that takes longer
+class TraceContext:
+    """The trace and the part of it that the running code is."""
+
+    trace_id: str  # 32 hexadecimal digits
+    span_id: str  # 16 hexadecimal digits
+    sampled: bool = True
+    state: str = ""  # `tracestate`, which is for vendors and passed on unchanged
+    baggage: str = ""  # the header, such as "tenant=7,plan=free"
+
+    @classmethod
+    def begin(cls, rng: RandomSource) -> TraceContext:
+        """Return a new trace."""
+        digits = (rng.getrandbits(192) | _NEITHER_ZERO).to_bytes(24, "big").hex()
+        return cls(digits[:32], digits[32:])
+
+    @classmethod
+    def parse(
+        cls, traceparent: str, tracestate: str = "", baggage: str = ""
+    ) -> TraceContext | None:
+        """Return the context that a header tells of, or None if the header is malformed."""
+        match = _HEADER.fullmatch(traceparent.strip()) if traceparent else None
+        if match is None:
+            return None
+        version, trace_id, span_id, flags, more = match.groups()
+        if version == "ff" or (version == "00" and more) or not (int(trace_id, 16)):
+            return None
+        if not int(span_id, 16):
+            return None
+        state = _header_text(tracestate) if len(tracestate) <= _STATE_MAX else ""
+        return cls(trace_id, span_id, bool(int(flags, 16) & 1), state, valid_baggage(baggage))
+
+    @classmethod
+    def from_headers(cls, headers: Mapping[str, str]) -> TraceContext | None:
+        """Return the context in headers with names in lower case, or None if they have none."""
+        parent = headers.get("traceparent")
+        if not parent:
+            return None
+        return cls.parse(parent, headers.get("tracestate", ""), headers.get("baggage", ""))
+
+    def headers(self) -> dict[str, str]:
+        """Return all headers for the next hop."""
+        found = {"traceparent": self.traceparent, "tracestate": self.state, "baggage": self.baggage}
+        return {name: text for name, text in found.items() if text}
+
+    @property
+    def traceparent(self) -> str:
+        """The header for the next hop."""
+        return f"00-{self.trace_id}-{self.span_id}-{int(self.sampled):02x}"
+
+    def child(self, rng: RandomSource) -> TraceContext:
+        """Return the context of a part of this one."""
+        own = (rng.getrandbits(64) | 1).to_bytes(8, "big").hex()
+        return TraceContext(self.trace_id, own, self.sampled, self.state, self.baggage)
+
+
+def valid_baggage(text: str) -> str:
+    """Return what can be passed on of a header `baggage`: the first entries, each of them whole."""
+    if len(text) > _BAGGAGE_MAX:
+        text = text[: _BAGGAGE_MAX + 1].rpartition(",")[0]
+    return _header_text(text)
+
+
+def _header_text(text: str) -> str:
+    """Return a text that every protocol takes in a header, or nothing. Kafka takes any bytes."""
+    text = text.replace("\t", " ").strip(" ")
+    return text if text.isascii() and text.isprintable() else ""
+
+
+current_trace: ContextVar[TraceContext | None] = ContextVar("holon_trace_context", default=None)

@@ -1,0 +1,303 @@
+"""Flows that begin in the caller, without a turn of the scheduler."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextvars import ContextVar
+from typing import Any
+
+import pytest
+
+from holon_actors.flows import Flow, flow
+from holon_actors.runtime import (
+    Engine,
+    ErrorRecovery,
+    Execution,
+    ExecutionTimeout,
+    ExecutorCrashed,
+    FlowExited,
+    RateLimit,
+    ResourceLimits,
+)
+from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.planner import SLICE_S
+from holon_actors.runtime.submission import submit_now
+from tests.runtime.sample_flows import echo
+
+Until = Callable[[Callable[[], object]], Awaitable[None]]
+
+SETTING: ContextVar[str] = ContextVar("setting", default="")
+
+
+@flow(isolation="inline")
+def inline(value: int) -> int:
+    return value + 1
+
+
+@flow
+async def on_loop(value: int) -> int:
+    return value + 1
+
+
+@pytest.fixture
+async def engine() -> AsyncIterator[Engine]:
+    async with Engine(max_concurrency=1) as engine:
+        await engine.execute(on_loop, 0)  # there is an executor from now on
+        yield engine
+    assert engine.stats().leases == ()
+
+
+class Gate:
+    """An async flow that waits until it is let go."""
+
+    def __init__(self) -> None:
+        self.let_go = asyncio.Event()
+        self.seen: list[str] = []
+
+    async def wait(self, value: int) -> int:
+        token = SETTING.set("inside")
+        self.seen.append("begun")
+        try:
+            await self.let_go.wait()
+        except asyncio.CancelledError:
+            self.seen.append("cancelled")
+            await asyncio.sleep(0)  # a clean-up that a second cancellation would break off
+            self.seen.append("cleaned up")
+            raise
+        self.seen.append(SETTING.get())
+        SETTING.reset(token)
+        return value
+
+
+@pytest.mark.parametrize("quick", [inline, on_loop])
+async def test_a_flow_that_does_not_wait_has_ended_at_once(
+    engine: Engine, quick: Flow[int, int]
+) -> None:
+    before = engine.stats()
+    execution = submit_now(engine, quick, 1, timeout=5.0)
+    assert execution.done()
+    assert await execution == 2
+    assert execution.status == "succeeded"
+    after = engine.stats()
+    assert (after.submitted, after.succeeded) == (before.submitted + 1, before.succeeded + 1)
+    assert (after.queued, after.running, after.leases) == (0, 0, ())
+
+
+async def test_a_flow_that_waits_holds_its_slot_under_an_executor(engine: Engine) -> None:
+    gate = Gate()
+    execution = submit_now(engine, flow(gate.wait), 7, timeout=30.0)
+    assert gate.seen == ["begun"]
+    (lease,) = engine.stats().leases
+    assert "executor" in lease.executor
+    assert engine.stats().running == 1
+    behind = submit_now(engine, on_loop, 1)
+    assert not behind.done()
+    assert engine.stats().queued == 1
+    gate.let_go.set()
+    assert [await execution, await behind] == [7, 2]
+    assert gate.seen == ["begun", "inside"]
+
+
+async def test_each_step_has_the_context_of_its_own_submission(
+    engine: Engine, until: Until
+) -> None:
+    gate = Gate()
+    SETTING.set("outside")
+    execution = submit_now(engine, flow(gate.wait), 7)
+    assert SETTING.get() == "outside"
+    gate.let_go.set()
+    await execution
+    await until(lambda: engine._engine_state.executor_pool.idle_count)
+
+    @flow
+    async def leaky(_: None) -> tuple[str, Execution[Any] | None]:
+        seen = SETTING.get()
+        SETTING.set("leaked")
+        return seen, current_execution.get()
+
+    for _ in range(3):
+        seen = submit_now(engine, leaky, None)
+        assert await seen == ("outside", seen)
+    assert current_execution.get() is None
+
+
+async def test_a_parent_that_began_at_once_frees_its_slot_for_its_children(engine: Engine) -> None:
+    @flow
+    async def tree(depth: int) -> int:
+        if not depth:
+            return 1
+        return sum([await engine.execute(tree, depth - 1) for _ in range(2)])
+
+    assert await submit_now(engine, tree, 3, timeout=30.0) == 8
+
+
+async def test_what_an_inline_flow_submits_runs_after_it(engine: Engine) -> None:
+    submitted: list[Execution[int]] = []
+
+    @flow(isolation="inline")
+    def submit(value: int) -> None:
+        submitted.append(submit_now(engine, inline, value))
+        assert not submitted[0].done()
+
+    await submit_now(engine, submit, 1)
+    assert await submitted[0] == 2
+
+
+async def test_timeouts_and_the_tasks_of_groups_work_in_the_first_step(engine: Engine) -> None:
+    @flow
+    async def limited(_: None) -> str:
+        try:
+            async with asyncio.timeout(0):
+                await asyncio.Event().wait()
+        except TimeoutError:
+            async with asyncio.TaskGroup() as group:
+                task = group.create_task(asyncio.sleep(0, "grouped"))
+            return task.result()
+        return "no timeout"
+
+    assert await submit_now(engine, limited, None) == "grouped"
+
+
+@pytest.mark.parametrize("steps", [0, 1, 5])
+async def test_a_cancelled_flow_cleans_up_and_frees_its_slot(engine: Engine, steps: int) -> None:
+    gate = Gate()
+    execution = submit_now(engine, flow(gate.wait), 7)
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    assert execution.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await execution
+    assert await engine.execute(on_loop, 1) == 2  # there is one slot
+    assert gate.seen == ["begun", "cancelled", "cleaned up"]
+
+
+async def test_a_flow_that_cancels_itself_in_its_first_step_is_stopped(engine: Engine) -> None:
+    seen: list[str] = []
+
+    @flow
+    async def give_up(_: None) -> None:
+        execution = current_execution.get()
+        assert execution is not None
+        execution.cancel()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            seen.append("stopped")
+
+    assert submit_now(engine, give_up, None).cancelled()
+    assert await engine.execute(on_loop, 1) == 2
+    assert seen == ["stopped"]
+
+
+async def test_a_flow_that_waits_beyond_its_time_limit_is_stopped(engine: Engine) -> None:
+    gate = Gate()
+    with pytest.raises(ExecutionTimeout):
+        await submit_now(engine, flow(gate.wait), 7, timeout=0.001)
+    assert await engine.execute(on_loop, 1) == 2
+    assert gate.seen[-1] == "cleaned up"
+
+
+async def test_a_flow_without_time_left_does_not_begin(engine: Engine) -> None:
+    gate = Gate()
+    with pytest.raises(ExecutionTimeout):
+        await submit_now(engine, flow(gate.wait), 7, timeout=0.0)
+    assert gate.seen == []
+
+
+@pytest.mark.parametrize("steps", [0, 5])
+async def test_a_flow_whose_executor_is_killed_is_cancelled_once(
+    engine: Engine, steps: int
+) -> None:
+    gate = Gate()
+    execution = submit_now(engine, flow(gate.wait), 7)
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    executor = engine.system.lookup(engine.stats().leases[0].executor)
+    assert executor is not None
+    executor.kill()
+    with pytest.raises(ExecutorCrashed):
+        await execution
+    assert await engine.execute(on_loop, 1) == 2
+    assert gate.seen == ["begun", "cancelled", "cleaned up"]
+
+
+async def test_a_flow_that_kills_the_idle_executor_keeps_its_slot_until_it_ends(
+    engine: Engine,
+) -> None:
+    (path,) = [str(ref.path) for ref in engine._engine_state.executor_pool.members]
+    gate = Gate()
+
+    @flow
+    async def kill(value: int) -> int:
+        executor = engine.system.lookup(path)
+        assert executor is not None
+        executor.kill()
+        return await gate.wait(value)
+
+    execution = submit_now(engine, kill, 7)
+    behind = engine.submit(on_loop, 1)
+    gate.let_go.set()
+    assert [await execution, await behind] == [7, 2]
+
+
+@pytest.mark.parametrize("isolation", ["inline", "loop"])
+async def test_a_flow_that_fails_is_tried_again(isolation: Any) -> None:
+    attempts: list[int] = []
+
+    def fail_once(value: int) -> int:
+        attempts.append(value)
+        if len(attempts) == 1:
+            raise ValueError(value)
+        return value
+
+    async def fail_once_on_loop(value: int) -> int:
+        return fail_once(value)
+
+    tried = fail_once if isolation == "inline" else fail_once_on_loop
+    async with Engine(error_recovery=ErrorRecovery(delay=0.0)) as engine:
+        await engine.execute(on_loop, 0)
+        execution = submit_now(engine, flow(tried, isolation=isolation), 3, timeout=30.0)
+        assert attempts == [3]
+        assert await execution == 3
+        assert engine.stats().retries == 1
+
+
+@pytest.mark.parametrize("isolation", ["inline", "loop"])
+async def test_an_exit_of_a_flow_ends_the_flow_alone(engine: Engine, isolation: Any) -> None:
+    def leave(_: None) -> None:
+        raise SystemExit(3)
+
+    async def leave_on_loop(_: None) -> None:
+        raise SystemExit(3)
+
+    leaving = leave if isolation == "inline" else leave_on_loop
+    execution = submit_now(engine, flow(leaving, isolation=isolation), None)
+    assert isinstance(execution.exception(), FlowExited)
+
+
+@pytest.mark.parametrize(
+    "limits",
+    [{"rate_limit": RateLimit(1000)}, {"resource_limits": ResourceLimits(memory="1TB")}],
+)
+async def test_a_limited_engine_plans_each_flow(limits: dict[str, Any]) -> None:
+    async with Engine(**limits) as engine:
+        execution = submit_now(engine, inline, 1)
+        assert not execution.done()
+        assert await execution == 2
+
+
+async def test_a_flow_in_a_thread_begins_through_the_scheduler(engine: Engine) -> None:
+    execution = submit_now(engine, echo, 1)
+    assert not execution.done()
+    assert await execution == 1
+
+
+async def test_many_slow_flows_in_a_row_leave_the_event_loop_its_turns(engine: Engine) -> None:
+    state = engine._engine_state
+    state.at_once_until = asyncio.get_running_loop().time() + 1000 * SLICE_S
+    execution = submit_now(engine, inline, 1)
+    assert not execution.done()
+    assert await execution == 2
+    state.at_once_until = 0.0
+    assert submit_now(engine, inline, 1).done()
