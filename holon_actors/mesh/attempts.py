@@ -23,13 +23,15 @@ class End:
     """How an attempt ended.
 
     "answered" is the flow's result or error. After "not begun" the call can go elsewhere without
-    harm. After "lost" the flow may have run.
+    harm. After "lost" the flow may have run. `retry_after` is the pause that the node has asked
+    for. If that makes no sense, the end `is_final`: the call is not made again.
     """
 
     kind: Literal["answered", "not begun", "lost", "timed out"]
     reason: str
     outcome: Outcome  # what the balancer learns of the endpoint
     retry_after: float | None = None
+    is_final: bool = False
 
 
 _Kind = Literal["answered", "not begun", "lost", "timed out"]
@@ -40,14 +42,27 @@ _OUTCOMES: dict[str, tuple[_Kind, Outcome]] = {
     Code.NOT_FOUND: ("not begun", Outcome.IGNORED),
     Code.TIMED_OUT: ("timed out", Outcome.FAILED),
     Code.CANCELLED: ("lost", Outcome.FAILED),  # by the node, as it ended
+    Code.FAILED: ("answered", Outcome.ERRED),
+    Code.OUTCOME_UNKNOWN: ("answered", Outcome.ERRED),
+    # These are answered at once, and say nothing of how fast the node is.
+    Code.INVALID_INPUT: ("answered", Outcome.IGNORED),
+    Code.KEY_IN_USE: ("answered", Outcome.IGNORED),
+    Code.KEY_REUSED: ("answered", Outcome.IGNORED),
 }
+
+
+_DONE = End("answered", Code.OK.value, Outcome.SUCCEEDED)
 
 
 def outcome_of(code: str, retry_after: float | None) -> End:
     """Return what a node's answer means for the call. Codes of later versions are answers."""
+    if code == _DONE.reason:
+        return _DONE
     kind, outcome = _OUTCOMES.get(code, ("answered", Outcome.SUCCEEDED))
-    if not isinstance(retry_after, float) or not 0 < retry_after < inf:
-        retry_after = None
+    if retry_after is None:
+        return End(kind, code, outcome)
+    if not 0 <= retry_after < inf:
+        return End(kind, code, outcome, is_final=True)
     return End(kind, code, outcome, retry_after)
 
 
@@ -56,5 +71,5 @@ def may_retry(end: End, lost: int, *, at_most_once: bool) -> bool:
     lost or refused one the retry budget has to be asked too.
     """
     if end.kind == "not begun":
-        return True
+        return not end.is_final
     return end.kind == "lost" and lost < ATTEMPTS_MAX and not at_most_once

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import count
 from typing import Any, NoReturn
 
@@ -29,22 +30,22 @@ from holon_actors.mesh.attempts import End, may_retry, outcome_of
 from holon_actors.mesh.balancing import Outcome, Pick
 from holon_actors.mesh.errors import (
     CallTimeout,
-    MeshError,
     NoHealthyEndpoint,
-    ServiceNotFound,
     ServiceOverloaded,
 )
 from holon_actors.mesh.messages import Answered, CallFlow, CancelCall
+from holon_actors.mesh.missing_service import missing_service
 from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import KnownNode, Service, ServiceTable
-from holon_actors.runtime import RetryBudget, WrongThread, time_remaining
+from holon_actors.runtime import WrongThread, time_remaining
+from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.options import check_number
-from holon_actors.runtime.recovery import RetryLedger
 from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import Code, OutcomeUnknown
 
 __all__ = ["Caller", "Calling"]
 
+KEY_PAUSE_S = 0.5  # between two looks for the answer of a call that runs elsewhere
 PATIENCE_S = 5.0  # longer: a dead service is reported later; must exceed a link's time to come back
 
 
@@ -61,24 +62,30 @@ class Calling:
     deadline: float
     at_most_once: bool  # also when the nodes that said so have left
     sent_to: str = ""  # the instance that has the call now
-    tried: list[str] = field(default_factory=list)  # those that had it
+    tried: list[str] = field(default_factory=list)  # those that had it, or are unfit
+    unfit: Sequence[str] = ()  # instances whose version of the flow does not take the input
     urls: list[str] = field(default_factory=list)
     lost: int = 0  # attempts after which the flow may have run
     cut_off_at: float | None = None  # when all nodes were out of reach first
+    plain: bool = False  # for a caller without the classes of the result
+    json: str = ""  # see `serving.Call`
+    limit_s: float = 0.0  # the seconds from the begin to the deadline
 
 
 class Caller:
     """What the calls of one router have in common."""
 
-    def __init__(
-        self, system: ActorSystem, table: ServiceTable, budget: RetryBudget, timeout: float
-    ) -> None:
+    def __init__(self, system: ActorSystem, table: ServiceTable, timeout: float) -> None:
         self.system = system
         self.table = table
         self.actor: ActorRef[Any] | None = None  # nodes know our calls by it
-        self._ledger = RetryLedger(budget)
         self._timeout_s = timeout
         self._numbers = count(1)
+
+    @cached_property
+    def _time(self) -> Callable[[], float]:
+        """The clock. Each look at `system.loop` costs as much as the clock itself."""
+        return self.system.loop.time
 
     def begin(
         self,
@@ -93,15 +100,19 @@ class Caller:
         `FlowInputError` and `ConfigError`.
         """
         self.check_running()
-        if hash_key is not None and not isinstance(hash_key, str):
-            raise ConfigError(f"hash_key={hash_key!r}: text")
-        now = self.system.loop.time()
-        found = self._find(service, version)
-        found.check_input(data)
-        self._ledger.note_start(now)
-        deadline = now + self._seconds(timeout)
-        once = found.at_most_once
-        return Calling(service, found, data, version, key, hash_key, deadline, once)
+        if type(service) is not str or not (version is hash_key is key is None):
+            _check_texts(service=service, version=version, hash_key=hash_key, idempotency_key=key)
+        now = self._time()
+        found = self._find(service, version, now)
+        unfit = found.check_input(data)
+        found.retries.note_start(now)
+        limit_s = self._seconds(timeout, now)
+        deadline, once = now + limit_s, found.at_most_once
+        calling = Calling(service, found, data, version, key, hash_key, deadline, once)
+        calling.limit_s = limit_s
+        if unfit:
+            calling.unfit, calling.tried = unfit, [*unfit]
+        return calling
 
     async def begin_patiently(
         self, begin: Callable[[float | None], Calling], timeout: float | None
@@ -112,17 +123,16 @@ class Caller:
         try:
             return begin(timeout)
         except NoHealthyEndpoint:
-            began = self.system.loop.time()
-        deadline = began + self._seconds(timeout)
+            began = now = self._time()
+        left_s = self._seconds(timeout, now)
+        until = began + _patience_s(left_s)
         while True:
-            now = self.system.loop.time()
-            pause_s = min(self._pause_s(), max(0.0, deadline - now))
-            await asyncio.sleep(pause_s)
-            left_s = deadline - self.system.loop.time()
+            await asyncio.sleep(min(self._pause_s(), max(0.0, until - now)))
+            now = self._time()
             try:
-                return begin(max(0.0, left_s))
+                return begin(began + left_s - now)
             except NoHealthyEndpoint:
-                if left_s <= 0 or now >= began + PATIENCE_S:
+                if now >= until:
                     raise
 
     def _pause_s(self) -> float:
@@ -143,54 +153,46 @@ class Caller:
         while True:
             try:
                 pick = self.pick(calling)
-            except NoHealthyEndpoint:  # the last node is ending, and may be replaced
-                if not await self._wait_for_nodes(calling):
-                    raise
-                continue
+            except NoHealthyEndpoint:
+                pick = await self.pick_patiently(calling)
             answered, end = await self._attempt(pick, calling)
             if end.kind == "answered":
                 assert answered is not None
+                if end.reason == Code.KEY_IN_USE and await self._wait_for_key(calling, end):
+                    continue
                 return result_of(answered)
             await self.check_retry(calling, pick, end)
 
-    def _seconds(self, timeout: float | None) -> float:
+    async def _wait_for_key(self, calling: Calling, end: End) -> bool:
+        """Wait until the answer of a call with the same key may be there. Returns False if that is
+        too late.
+        """
+        pause_s = end.retry_after or KEY_PAUSE_S
+        if self._time() + pause_s >= calling.deadline:
+            return False
+        await asyncio.sleep(pause_s)
+        return True
+
+    def _seconds(self, timeout: float | None, now: float) -> float:
         if timeout is None:
             own_s = self._timeout_s
         else:
             check_number("Router.call(timeout", timeout)
             own_s = 0.0 if math.isnan(timeout) else timeout
-        inherited_s = time_remaining(self.system.loop.time())
+        inherited_s = time_remaining(now)
         return own_s if inherited_s is None else min(own_s, inherited_s)
 
-    def _find(self, name: str, version: str | None) -> Service:
-        found = self.table.service(name, version, self.system.loop.time())
+    def _find(self, name: str, version: str | None, now: float) -> Service:
+        found = self.table.service(name, version, now)
         if found is None:
-            raise self._not_found(name, version)
+            raise missing_service(self.table, name, version)
         return found
-
-    def _not_found(self, name: str, version: str | None) -> MeshError:
-        if ending := self.table.ending(name, version):
-            return NoHealthyEndpoint(name, "the nodes that have it take no more calls", ending)
-        versions = self.table.versions(name)
-        if version is not None and versions:
-            listed = ", ".join(map(repr, versions))
-            return ServiceNotFound(name, f"no version {version!r}; there is {listed}")
-        flows = self.table.flows
-        listed = ", ".join(flows[:20]) + (", ..." if len(flows) > 20 else "")
-        nodes = len(self.table.nodes)
-        out_of_reach = self.table.out_of_reach
-        if not nodes and out_of_reach:
-            reason = next(iter(out_of_reach.values()))
-            return NoHealthyEndpoint(name, f"no node answers: {reason}", out_of_reach)
-        if not nodes:
-            return ServiceNotFound(name, "discovery knows no node that answers")
-        return ServiceNotFound(name, f"none of {nodes} nodes has it; there is {listed or 'none'}")
 
     def pick(self, calling: Calling) -> Pick:
         """Choose a node for the next attempt."""
         if self.actor is None:
             self.check_running()  # it has ended meanwhile
-        now = self.system.loop.time()
+        now = self._time()
         found = calling.found
         if calling.at_most_once:
             self._check_health(found, now)
@@ -198,19 +200,32 @@ class Caller:
             now, calling.hash_key, tried=calling.tried, may_probe=not calling.at_most_once
         )
         if pick is None:  # all nodes have left since the call began, but others may have come
-            found = calling.found = self._find(calling.service, calling.version)
+            found = calling.found = self._find(calling.service, calling.version, now)
             pick = found.balancer.pick(now, calling.hash_key, may_probe=not calling.at_most_once)
             assert pick is not None
         calling.sent_to = pick.endpoint.instance
         return pick
 
-    def may_repeat(self) -> bool:
-        """True if the budget allows one more call than was asked for."""
-        return self._ledger.take(self.system.loop.time())
+    async def pick_patiently(self, calling: Calling) -> Pick:
+        """Return `pick(calling)`. If the last node is ending, wait for one that replaces it."""
+        while True:
+            try:
+                return self.pick(calling)
+            except NoHealthyEndpoint:
+                if not await self._wait_for_nodes(calling):
+                    raise
+
+    def may_repeat(self, calling: Calling) -> bool:
+        """True if a node may be asked once more than the caller has asked. Not if less time is left
+        than the flow takes in half of all cases: the answer would probably come too late.
+        """
+        now = self._time()
+        found = calling.found
+        return calling.deadline - now >= found.half_s and found.retries.take(now)
 
     def _check_health(self, found: Service, now: float) -> None:
         """Ask an endpoint whose rest is over whether it is back, as no call may find that out."""
-        probe = found.balancer.pick_probe(now)
+        probe = found.balancer.pick_check(now)
         if probe is not None:
             node = self.table.nodes.get(probe.endpoint.instance)
             if node is None or not node.connected:
@@ -220,25 +235,23 @@ class Caller:
 
     async def _attempt(self, pick: Pick, calling: Calling) -> tuple[Answered | None, End]:
         """Ask one node, and tell the balancer how it went."""
-        end = _GIVEN_UP
-        try:
-            answered, end = await self._asked(pick, calling)
-            if answered is not None:
-                took_s = self.system.loop.time() - pick.sent_at
-                calling.found.statistics.count(_CODES.get(answered.code, Code.FAILED), took_s)
-            return answered, end
-        finally:
-            now = self.system.loop.time()
-            calling.found.balancer.report(pick, end.outcome, now, pause_s=end.retry_after or 0.0)
-
-    async def _asked(self, pick: Pick, calling: Calling) -> tuple[Answered | None, End]:
+        answered, end = None, _GIVEN_UP
         node = self.table.nodes.get(pick.endpoint.instance)
-        if node is None or not node.connected:
-            return None, End("not begun", "the link is down", Outcome.UNREACHABLE)
-        left_s = calling.deadline - self.system.loop.time()
-        if left_s <= 0:
-            return None, End("timed out", "no time is left", Outcome.IGNORED)
-        return await self.ask(node, self.message(calling, left_s), left_s, self.actor)
+        left_s = _left_s(calling, pick.sent_at)
+        try:
+            if node is None or not node.connected:
+                end = End("not begun", "the link is down", Outcome.UNREACHABLE)
+            elif left_s <= 0:
+                end = End("timed out", "no time is left", Outcome.IGNORED)
+            else:
+                message = self.message(calling, left_s)
+                answered, end = await self.ask(node, message, left_s, self.actor)
+        finally:
+            now = self._time()
+            calling.found.balancer.report(pick, end.outcome, now, pause_s=end.retry_after or 0.0)
+        if answered is not None:
+            calling.found.count(_CODES.get(answered.code, Code.FAILED), now - pick.sent_at)
+        return answered, end
 
     async def ask(
         self, node: KnownNode, message: CallFlow, left_s: float, sender: ActorRef[Any] | None
@@ -266,6 +279,7 @@ class Caller:
         """Return the message for a node."""
         trace = current_trace.get()
         context = current_context()
+        execution = current_execution.get()
         return CallFlow(
             next(self._numbers),
             calling.found.flow,
@@ -277,6 +291,10 @@ class Caller:
             "" if trace is None else trace.state,
             dict(context) if context else None,
             ahead,
+            plain=calling.plain,
+            retried_above=execution is not None and execution.retried_above,
+            json=calling.json,
+            baggage="" if trace is None else trace.baggage,
         )
 
     async def check_retry(self, calling: Calling, pick: Pick, end: End) -> None:
@@ -294,7 +312,7 @@ class Caller:
         overloaded = end.reason == Code.OVERLOADED.value
         never_there = end.kind == "not begun" and not overloaded
         # A call that never got there adds no load, so it needs no budget.
-        if not again or not (never_there or self.may_repeat()):
+        if not again or not (never_there or self.may_repeat(calling)):
             self._give_up(calling, end)
         if any(instance not in calling.tried for instance in found.offers):
             return
@@ -306,12 +324,13 @@ class Caller:
         long enough. If all nodes are out of reach at once, it is mostly this one that was cut off
         or held up, for a moment, or the only node is being replaced.
         """
-        now = self.system.loop.time()
+        now = self._time()
         calling.cut_off_at = calling.cut_off_at or now
-        if now >= min(calling.deadline, calling.cut_off_at + PATIENCE_S):
+        until = calling.cut_off_at + _patience_s(calling.deadline - calling.cut_off_at)
+        if now >= until:
             return False
-        calling.tried.clear()
-        await asyncio.sleep(min(self._pause_s(), calling.deadline - now))
+        calling.tried[:] = calling.unfit
+        await asyncio.sleep(min(self._pause_s(), until - now))
         return True
 
     def _give_up(self, calling: Calling, end: End) -> NoReturn:
@@ -321,12 +340,38 @@ class Caller:
         raise NoHealthyEndpoint(calling.service, end.reason, urls)
 
 
+_SAME_S = 0.001
 _CALL = wire_name(CallFlow)
+_OK = Code.OK.value
 _CODES = {code.value: code for code in Code}
 _GIVEN_UP = End("timed out", "given up", Outcome.IGNORED)
 
 
+def _patience_s(left_s: float) -> float:
+    """Return how long a call waits for a node. It ends before its deadline, as callers above have
+    the same one, and should learn the reason.
+    """
+    return min(PATIENCE_S, 0.9 * left_s)
+
+
+def _left_s(calling: Calling, now: float) -> float:
+    """Return the seconds until a call's deadline. In its first millisecond that is the whole limit,
+    as asks with the same limit share a timer.
+    """
+    left_s = calling.deadline - now
+    return calling.limit_s if 0 <= calling.limit_s - left_s < _SAME_S else left_s
+
+
+def _check_texts(**arguments: Any) -> None:
+    """Raise `ConfigError` unless each argument is a text, or None if the call can do without."""
+    for name, value in arguments.items():
+        if not isinstance(value, str) and (value is not None or name == "service"):
+            raise ConfigError(f"{name}={value!r}: a text")
+    if arguments["idempotency_key"] == "":  # of a request without one, say: no two are the same
+        raise ConfigError("idempotency_key='': a text that is not empty, or None")
+
+
 def result_of(answered: Answered) -> Any:
-    if answered.code == Code.OK.value:
+    if answered.code == _OK:
         return answered.value
     raise rebuild(answered.error)

@@ -20,6 +20,7 @@ class MeshError(HolonError):
 
     def __init__(self, service: str, text: str, endpoints: Iterable[str] = ()) -> None:
         self.service = service
+        self.reason = text
         self.endpoints = tuple(endpoints)
         tried = f"; tried {', '.join(self.endpoints)}" if self.endpoints else ""
         super().__init__(f"service {service!r}: {text}{tried}")

@@ -21,8 +21,8 @@ async def hedged(caller: Caller, calling: Calling) -> Any:
     first = loop.create_task(caller.run(calling))
     tasks = [first]
     try:
-        await asyncio.wait(tasks, timeout=found.usual_s)
-        if not first.done() and len(found.offers) > 1 and caller.may_repeat():
+        await asyncio.wait(tasks, timeout=found.most_s)
+        if not first.done() and len(found.offers) > 1 and caller.may_repeat(calling):
             tried = [*calling.tried, calling.sent_to]
             tasks.append(loop.create_task(caller.run(replace(calling, tried=tried, urls=[]))))
         while True:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.actors import message
+from holon_actors.actors import message, register_message
 
 __all__ = [
     "Answered",
@@ -19,7 +20,7 @@ __all__ = [
 ]
 
 
-@message(name="holon.mesh.CallFlow")
+@dataclass(slots=True)
 class CallFlow:
     """Run a flow. Answered with `Answered`."""
 
@@ -36,6 +37,26 @@ class CallFlow:
     # be sent before the first `ReadOn`.
     ahead: int = 0
     route: bool = False  # the node passes the call on if it does not serve the flow itself
+    plain: bool = False  # the caller has no classes: see `plain_results`
+    retried_above: bool = False  # a flow calls that runs again if this fails: see `nesting`
+    json: str = ""  # see `serving.Call`
+    baggage: str = ""  # W3C `baggage`
+
+
+@dataclass(slots=True)
+class Answered:
+    """How a call ended: a `serving.Code`, and a value or a described error."""
+
+    code: str
+    value: Any = None
+    error: list[Any] | None = None
+    retry_after_s: float | None = None
+
+
+# Not by `@message`, which freezes: both are made on both sides of each call, and that takes several
+# times as long for a frozen dataclass.
+register_message(CallFlow, name="holon.mesh.CallFlow")
+register_message(Answered, name="holon.mesh.Answered")
 
 
 @message(name="holon.mesh.CancelCall")
@@ -77,15 +98,7 @@ class CheckHealth:
 class Describe:
     """Answered with what the node knows of all services, as plain values."""
 
-
-@message(name="holon.mesh.Answered")
-class Answered:
-    """How a call ended: a `serving.Code`, and a value or a described error."""
-
-    code: str
-    value: Any = None
-    error: list[Any] | None = None
-    retry_after_s: float | None = None
+    schemas: bool = False  # with those of the inputs and outputs of the node's own flows
 
 
 @message(name="holon.mesh.Subscribe")

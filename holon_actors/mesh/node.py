@@ -7,23 +7,26 @@ import logging
 import socket
 from collections.abc import Iterable
 from dataclasses import replace
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
-from holon_actors.flows import current_context
-from holon_actors.mesh.discovery.base import NodeAddress
+from holon_actors.flows import Context, current_context
+from holon_actors.flows.schema import prepare_input
+from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
+from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
 from holon_actors.mesh.messages import Offers
 from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, NodeActor, current_node
 from holon_actors.mesh.offers import offer_of
+from holon_actors.mesh.passing_on import pass_on
 from holon_actors.mesh.router import Router
-from holon_actors.mesh.views import answer_of, measured
+from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
 from holon_actors.runtime.options import check_seconds
+from holon_actors.runtime.outside_waits import without_slot
 from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import (
     Answer,
@@ -31,12 +34,11 @@ from holon_actors.serving import (
     Catalog,
     Code,
     FlowServer,
-    FlowStatistics,
     IdempotencyStore,
     MemoryStore,
 )
 from holon_actors.serving.catalog import Flows
-from holon_actors.serving.metrics import metrics_text
+from holon_actors.serving.life import FlowServing
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -53,7 +55,7 @@ WITHDRAW_S = 5.0
 _logger = logging.getLogger("holon_actors")
 
 
-class MeshNode:
+class MeshNode(FlowServing):
     """Serves flows to routers, from the begin of `async with MeshNode(...) as node:` to its end.
 
     - `name`: the service, which replicas have in common. `instance` tells them apart: by default
@@ -90,12 +92,12 @@ class MeshNode:
         if (port, bind, system).count(None) != 2:
             raise ConfigError("MeshNode(...): one of port=, bind= and system=")
         check_seconds("drain_delay", drain_delay)
+        if discovery is not None:
+            check_discovery(discovery)
         self.name = check_name(name)
         self.instance = instance or ""  # by default known once the node listens
-        self.ready = False
         self._discovery = discovery
         self._catalog = Catalog(flows)
-        self._started_engine = False
         self._engine = engine or Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
         self._store = idempotency_store
         self._drain_delay_s = drain_delay
@@ -108,10 +110,8 @@ class MeshNode:
             insecure=insecure,
             heartbeat=heartbeat,
         )
-        self._server: FlowServer | None = None
         self._router: Router | None = None
         self._actor: ActorRef[Any] | None = None
-        self._draining = asyncio.Lock()
 
     @property
     def endpoint(self) -> str:
@@ -121,6 +121,12 @@ class MeshNode:
         if self.system.endpoint is None:
             raise ConfigError(f"MeshNode({self.name!r}) has not started")
         return endpoint_url(self.system.endpoint)
+
+    @property
+    def _address(self) -> NodeAddress:
+        """The address for discovery. With keys, it names the system whose key callers expect."""
+        has_key = self.system.security is not None
+        return NodeAddress(with_peer(self.endpoint, self.system.name) if has_key else self.endpoint)
 
     # --- life ---
 
@@ -139,26 +145,30 @@ class MeshNode:
     async def _start(self) -> None:
         clock = self.system.loop.time  # the system listens from here on
         self.instance = self.instance or _instance_at(self.endpoint)
-        if self._engine._state == "new":
-            await self._engine.start()
-            self._started_engine = True
-        self._server = FlowServer(
+        await self._start_engine()
+        server = FlowServer(
             self._catalog,
             self._engine,
             clock=clock,
             rng=self.system.rng,
             store=self._store or MemoryStore(clock),
         )
-        self.ready = True
-        self._actor = self.system.spawn(NodeActor, self._server, self, name=ACTOR_NAME)
+        self._begin(server)
+        self._actor = self.system.spawn(NodeActor, server, self, name=ACTOR_NAME)
         if self._discovery is not None:
             await self._join(self._discovery)
 
     async def _join(self, discovery: Discovery) -> None:
-        """Let others find this node, and find them."""
-        await discovery.announce(NodeAddress(self.endpoint), self.name, self.instance)
+        """Let others find this node, and find them: both may take seconds."""
         self._router = Router(discovery=discovery, system=self.system)
-        await self._router.start()
+        finding = asyncio.ensure_future(self._router.start())
+        try:
+            await discovery.announce(self._address, self.name, self.instance)
+        except BaseException:
+            finding.cancel()
+            await asyncio.gather(finding, return_exceptions=True)
+            raise
+        await finding
 
     async def stop(self) -> None:
         """Drain, and end. Does nothing more if it is called again."""
@@ -167,29 +177,15 @@ class MeshNode:
         finally:  # also if the caller is cancelled meanwhile
             if self._router is not None:
                 await self._router.stop()
-            if self._started_engine:
-                await self._engine.shutdown(0.0)
+            await self._end_engine()
             if self._own_system:
                 await self.system.shutdown()
             elif self._actor is not None:
                 self._actor.stop()
 
-    async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Take no new calls, and wait for those under way, for `timeout` seconds at most. Returns
-        the number of calls that had to be cancelled.
-
-        Others are told first. For `drain_delay` seconds the node still takes the calls of those
-        whose news is old. Then it refuses calls, and at last it cancels those that are left.
-        """
-        if self._server is None:
-            return 0
-        async with self._draining:  # a second caller waits for the first
-            if self.ready:
-                self.ready = False
-                self._tell()
-                await self._withdraw()
-                await asyncio.sleep(self._drain_delay_s)
-            return await self._server.drain(timeout)
+    async def _tell_end(self) -> None:
+        self._tell()
+        await self._withdraw()
 
     async def _withdraw(self) -> None:
         """Tell discovery. If that fails, its entry runs out, and the drain has to go on."""
@@ -197,21 +193,9 @@ class MeshNode:
             return
         try:
             async with asyncio.timeout(WITHDRAW_S):
-                await self._discovery.withdraw(NodeAddress(self.endpoint))
+                await self._discovery.withdraw(self._address)
         except Exception as error:  # noqa: BLE001  # whatever a discovery raises
             _logger.warning("node %s: discovery was not told of its end: %r", self.name, error)
-
-    async def __aenter__(self) -> Self:
-        await self.start()
-        return self
-
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        await self.stop()
 
     # --- flows ---
 
@@ -224,9 +208,10 @@ class MeshNode:
         tags: Iterable[str] | None = None,
     ) -> None:
         """Serve a flow or function from now on. Routers learn of it at once. Raises `ConfigError`
-        if this version is served already.
+        if this version is served already, or an argument has the wrong type.
         """
         served = self._catalog.add(name, flow, version=version, tags=tags)
+        prepare_input(served.flow)
         self._tell(Offers(self.name, self.instance, self.ready, (offer_of(served),)))
 
     async def unregister(self, name: str, version: str | None = None) -> None:
@@ -255,12 +240,18 @@ class MeshNode:
     # --- the mesh, as this node sees it ---
 
     async def call(self, service: str, data: Any = None, **options: Any) -> Any:
-        """Call a flow of any node that `discovery` tells of; without it, of this node. See
-        `Router.call`.
+        """Call a flow of any node that `discovery` tells of; without it, of this node. May be
+        awaited on any event loop. See `Router.call`.
         """
-        if self._router is not None:
-            return await self._router.call(service, data, **options)
+        loop = self.system.loop
+        if asyncio.get_running_loop() is not loop:  # of a flow that runs in a thread
+            calling = self.call(service, data, **options)
+            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(calling, loop))
         own = service.removeprefix(f"{self.name}/")
+        # Routers send nothing to a node that drains, and flows under way have to end.
+        stays = not self.ready and current_node.get() is self and own in self._catalog.names
+        if self._router is not None and not stays:
+            return await without_slot(self._router.call(service, data, **options))
         if self._server is None or own not in self._catalog.names:
             raise ConfigError(
                 f"MeshNode({self.name!r}) has no flow {service!r}, and knows no other nodes: give"
@@ -287,6 +278,7 @@ class MeshNode:
             idempotency_key=idempotency_key,
             trace=current_trace.get(),
             context=dict(current_context()),
+            nested=current_node.get() is self,
         )
         token = current_node.set(self)  # of the flow that begins
         try:
@@ -301,47 +293,39 @@ class MeshNode:
 
     async def route(self, call: Call) -> Answer:
         """Pass on a call of a flow that is not served here under this name."""
+        assert self._server is not None
         own = call.flow.removeprefix(f"{self.name}/")
-        if self._router is None or (own != call.flow and own in self._catalog.names):
-            assert self._server is not None
-            answer = await self._server.answer(replace(call, flow=own))
-            if answer.code is not Code.NOT_FOUND:
-                return answer
-            error = ServiceNotFound(call.flow, f"{answer.error}; the node knows no others")
-            return Answer(Code.NOT_FOUND, error=error)
-        return await answer_of(
-            self._router.call(
-                call.flow,
-                call.input,
-                timeout=call.timeout,
-                version=call.version,
-                idempotency_key=call.idempotency_key,
-            )
-        )
+        here = await self._server.answer(replace(call, flow=own))
+        if here.code is not Code.NOT_FOUND:
+            return here
+        if self._router is None:
+            return _not_found(call, f"{here.error}; the node knows no others")
+        token = current_trace.set(call.trace)
+        try:
+            with Context(call.context).active():
+                there = await answer_of(pass_on(self._router._caller, call))
+        finally:
+            current_trace.reset(token)
+        error = there.error
+        if isinstance(error, ServiceNotFound) and error.service == call.flow:
+            return _not_found(call, f"{here.error}; elsewhere, {error.reason}")
+        return there
 
     def describe(self) -> dict[str, Any]:
         """Return the services that this node knows, with their endpoints, as JSON."""
-        own = self._server.statistics if self._server is not None else {}
         services = [] if self._router is None else self._router.describe()
         return {
             "node": self.name,
             "instance": self.instance,
+            "address": self.endpoint,
             "ready": self.ready,
-            "flows": [
-                {
-                    "name": served.name,
-                    "version": served.version,
-                    "tags": list(served.tags),
-                    **measured(own.get(served.name, FlowStatistics())),
-                }
-                for served in self._catalog
-            ],
+            "flows": [described_flow(served, self.statistics) for served in self._catalog],
             "services": services,
         }
 
-    def metrics(self) -> str:
-        """Return the counts of this node's calls as Prometheus text."""
-        return metrics_text(self._server.statistics if self._server is not None else {})
+
+def _not_found(call: Call, reason: str) -> Answer:
+    return Answer(Code.NOT_FOUND, error=ServiceNotFound(call.flow, reason))
 
 
 def _instance_at(endpoint: str) -> str:

@@ -24,6 +24,8 @@ from holon_actors.mesh.messages import (
     Subscribe,
     Unsubscribe,
 )
+from holon_actors.mesh.plain_results import without_classes
+from holon_actors.mesh.views import with_schemas
 from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Answer, Call, Code, FlowServer
 
@@ -31,6 +33,8 @@ __all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
 
 ACTOR_NAME = "mesh"
 _AHEAD_MAX = 1_000
+_Key = tuple[ActorRef[Any] | None, int]  # the caller, and the number of its call
+_OK = Code.OK.value  # each look at `value` costs a call
 
 
 class Node(Protocol):
@@ -74,21 +78,22 @@ class NodeActor(Actor):
     def __init__(self, server: FlowServer, node: Node) -> None:
         self._server = server
         self._node = node
-        self._calls: dict[tuple[ActorRef[Any] | None, int], asyncio.Future[Any]] = {}
-        self._rooms: dict[tuple[ActorRef[Any] | None, int], asyncio.Semaphore] = {}
+        self._calls: dict[_Key, asyncio.Future[Any]] = {}
+        self._rooms: dict[_Key, asyncio.Semaphore] = {}
         self._callers: set[ActorRef[Any]] = set()  # watched, as their calls end with them
+        self._latest: ActorRef[Any] | None = None  # of these, as a look-up costs more
         self._unnamed = count(1)
         self._subscribers: dict[ActorRef[Any], None] = {}
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         """Take a call, or a subscription."""
         match message:
-            case Describe():
-                return self._node.describe()
+            case CallFlow():  # first, as there are many
+                return self._begin(message, sender)
+            case Describe(schemas=schemas):
+                return self._describe_with_schemas() if schemas else self._node.describe()
             case CheckHealth():
                 return Answered((Code.OK if self._node.ready else Code.DRAINING).value)
-            case CallFlow():
-                self._begin(message, sender)
             case CancelCall(number=number):
                 task = self._calls.get((sender, number))
                 if task is not None:
@@ -108,6 +113,7 @@ class NodeActor(Actor):
             case Terminated(ref=ref):
                 self._subscribers.pop(ref, None)
                 self._callers.discard(ref)
+                self._latest = None
                 self._forsake(ref)
             case _:
                 self.unhandled(message)
@@ -124,40 +130,68 @@ class NodeActor(Actor):
             if caller == gone:
                 task.cancel()
 
-    def _begin(self, message: CallFlow, sender: ActorRef[Any] | None) -> None:
-        if sender is not None and sender not in self._callers:
-            self._callers.add(sender)
-            self.watch(sender)
-        key = sender, message.number
-        if sender is None or key in self._calls:  # it cannot be cancelled by its number
-            key = None, next(self._unnamed)
-        reply = self.defer_reply()
-        if message.key is None and not message.ahead and not message.route:
-            self._begin_simple(message, key, reply)
-            return
-        task = self.system.loop.create_task(self._run(message, sender, reply))
-        self._calls[key] = task  # the reference keeps the task alive
+    def _begin(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
+        """Run a call. Returns the answer if it is there at once, else it follows."""
+        if sender is not self._latest and sender is not None:
+            self._latest = sender
+            if sender not in self._callers:
+                self._callers.add(sender)
+                self.watch(sender)
+        if message.key is None and not (message.ahead or message.route or message.plain):
+            return self._begin_simple(message, sender)
+        key = self._key(message, sender)
+        task = self.system.loop.create_task(self._run(message, sender, self.defer_reply()))
+        self._keep(key, task)
+        return None
+
+    def _keep(self, key: _Key, task: asyncio.Task[None]) -> None:
+        """Have a task cancelled with its caller or the node. The reference keeps it alive, too."""
+        self._calls[key] = task
         task.add_done_callback(lambda _: self._calls.pop(key, None))
 
-    def _begin_simple(
-        self, message: CallFlow, key: tuple[ActorRef[Any] | None, int], reply: DeferredReply
-    ) -> None:
+    def _describe_with_schemas(self) -> None:
+        reply = self.defer_reply()
+
+        async def describe() -> None:
+            try:
+                reply.send(await with_schemas(self._node.describe(), self._server.catalog))
+            except Exception as error:  # noqa: BLE001  # the one who asks has to know
+                reply.fail(error)
+
+        self._keep((None, next(self._unnamed)), self.system.loop.create_task(describe()))
+
+    def _key(self, message: CallFlow, sender: ActorRef[Any] | None) -> _Key:
+        key = sender, message.number
+        if sender is None or key in self._calls:  # it cannot be cancelled by its number
+            return None, next(self._unnamed)
+        return key
+
+    def _begin_simple(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
         """Run a call without a task, as most calls need none."""
+        reply: DeferredReply | None = None
+        at_once: Answered | None = None
+        key: _Key
 
         def end(answer: Answer) -> None:
-            self._calls.pop(key, None)
-            reply.send(_answered(answer))
+            nonlocal at_once
+            if reply is None:
+                at_once = _answered(answer)
+            else:
+                self._calls.pop(key, None)
+                reply.send(_answered(answer))
 
         token = current_node.set(self._node)  # of the flow that begins
         try:
             execution = self._server.begin(call_of(message), end)
         except Exception as error:  # noqa: BLE001  # a malformed message: the caller has to know
-            end(Answer(Code.FAILED, error=error))
-        else:
-            if execution is not None:
-                self._calls[key] = execution
+            return _answered(Answer(Code.FAILED, error=error))
         finally:
             current_node.reset(token)
+        if execution is not None:
+            key = self._key(message, sender)
+            self._calls[key] = execution
+            reply = self.defer_reply()
+        return at_once
 
     async def _run(
         self, message: CallFlow, sender: ActorRef[Any] | None, reply: DeferredReply
@@ -168,9 +202,12 @@ class NodeActor(Actor):
         if message.ahead > 0 and sender is not None:
             put = self._put_for(message, sender, sent)
         try:
-            answer = await self._server.answer(call_of(message), put)
+            call = call_of(message)
+            if message.route or message.plain:
+                call.convert = without_classes
+            answer = await self._server.answer(call, put)
             if answer.code is Code.NOT_FOUND and message.route:
-                answer = await self._node.route(call_of(message))
+                answer = await self._node.route(call)
         except asyncio.CancelledError:
             reply.send(Answered(Code.CANCELLED.value))
             return
@@ -201,7 +238,8 @@ class NodeActor(Actor):
 
         async def put(item: Any) -> None:
             await room.acquire()
-            reader.tell(Item(item, next(sent)), self.ref)
+            value = without_classes(item) if message.plain else item
+            reader.tell(Item(value, next(sent)), self.ref)
 
         return put
 
@@ -214,13 +252,15 @@ def call_of(message: CallFlow) -> Call:
         input=message.input,
         timeout=message.timeout_s,
         idempotency_key=message.key,
-        trace=TraceContext.parse(message.trace, message.trace_state) if message.trace else None,
+        trace=TraceContext.parse(message.trace, message.trace_state, message.baggage),
         context=message.context or {},
+        retried_above=message.retried_above,
+        json=message.json,
     )
 
 
 def _answered(answer: Answer) -> Answered:
     if answer.code is Code.OK:
-        return Answered(Code.OK.value, answer.value)
+        return Answered(_OK, answer.value)
     error = None if answer.error is None else describe(answer.error)
     return Answered(answer.code.value, None, error, answer.retry_after)

@@ -13,8 +13,9 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.peer import Peer
-from holon_actors.mesh.balancing import Balancer, Outcome, Pick
+from holon_actors.mesh.balancing import Balancer, Pick
 from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
+from holon_actors.mesh.discovery.removals import WINDOW_S, RemovalLimit
 from holon_actors.mesh.messages import CheckHealth, Offers, Subscribe
 from holon_actors.mesh.node_actor import ACTOR_NAME
 from holon_actors.mesh.retry_pause import retry_pause
@@ -60,6 +61,13 @@ class _Settled:
     url: str
 
 
+@dataclass(frozen=True)
+class _Remove:
+    """A timer message: the node has been missing for long enough."""
+
+    url: str
+
+
 class DiscoveryActor(Actor):
     """Has a `NodeLink` for each node that discovery tells of.
 
@@ -74,6 +82,8 @@ class DiscoveryActor(Actor):
         self._known = known
         self._awaited: set[str] | None = None  # the first nodes that have not settled
         self._links: dict[str, ActorRef[Any]] = {}
+        self._removals = RemovalLimit()
+        self._leaving: dict[str, Timer] = {}  # nodes that are removed later
         self._failures = 0
 
     def started(self) -> None:
@@ -91,11 +101,14 @@ class DiscoveryActor(Actor):
                     self._awaited.discard(url)
                     self._check_known()
             case PipeFailed(error=StopAsyncIteration()):
+                self._table.is_awaited = False
                 self._check_known()  # there will be no other nodes
             case PipeFailed(error=error):
                 self._on_failure(error)
             case _Watch():
                 self._watch()
+            case _Remove(url=url):
+                self._end(url)
             case _:
                 self.unhandled(message)
 
@@ -121,9 +134,12 @@ class DiscoveryActor(Actor):
             removed = self._links.keys() - {address.url for address in change.added}
             self._is_first = False
         self._failures = 0
+        self._table.is_awaited = False
         for url in removed:
-            self._end(url)
+            self._remove(url)
         for address in change.added:
+            if address.url in self._leaving:
+                self._leaving.pop(address.url).cancel()
             link = self._links.get(address.url)
             if link is not None:
                 link.tell(address)
@@ -133,7 +149,16 @@ class DiscoveryActor(Actor):
             self._awaited = {address.url for address in change.added}
             self._check_known()
 
+    def _remove(self, url: str) -> None:
+        if url not in self._links or url in self._leaving:
+            return
+        if self._removals.may_remove(len(self._links), self.system.loop.time()):
+            self._end(url)
+        else:
+            self._leaving[url] = self.schedule(WINDOW_S, _Remove(url))
+
     def _end(self, url: str) -> None:
+        self._leaving.pop(url, None)
         link = self._links.pop(url, None)
         if link is not None:
             self.stop_child(link)
@@ -229,6 +254,7 @@ class NodeLink(Actor):
         self._table.out_of_reach.pop(self.node.url, None)
         refusal = self._table.apply(self.node, offers, self._now)
         if refusal is not None:
+            self._table.out_of_reach[self.node.url] = refusal
             if refusal != self._refusal:
                 _logger.warning("the node at %s is not used: %s", self.node.url, refusal)
             self._refusal = refusal
@@ -241,15 +267,14 @@ class NodeLink(Actor):
         self._settle()
 
     async def _check(self, check: Check) -> None:
-        outcome = Outcome.FAILED
+        is_alive = False
         try:
             answered = await self.node.ref.ask(CheckHealth(), timeout=CONNECT_S)
-            if answered.code == Code.OK.value:
-                outcome = Outcome.SUCCEEDED
+            is_alive = answered.code == Code.OK.value
         except ActorError:
             pass  # it is not back
         finally:
-            check.balancer.report(check.pick, outcome, self._now)
+            check.balancer.report_health(check.pick, self._now, is_alive=is_alive)
 
     def _retry(self) -> None:
         """Try again after a pause that grows, and is never the same for all routers."""

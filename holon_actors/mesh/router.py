@@ -4,19 +4,25 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorSystem
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.strategies import check_strategy
 from holon_actors.mesh.caller import Caller, Calling
+from holon_actors.mesh.discovery.base import check_discovery
+from holon_actors.mesh.errors import NoHealthyEndpoint
 from holon_actors.mesh.hedging import hedged
+from holon_actors.mesh.metrics import read_router
 from holon_actors.mesh.node_link import CONNECT_S, DiscoveryActor
 from holon_actors.mesh.service_table import ServiceTable
 from holon_actors.mesh.streams import stream
 from holon_actors.mesh.views import described
+from holon_actors.metric_values import Readings
 from holon_actors.runtime import RetryBudget
+from holon_actors.serving.life import Startable
+from holon_actors.tracer import hop
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -28,7 +34,7 @@ __all__ = ["Router"]
 TIMEOUT_S = 30.0
 
 
-class Router:
+class Router(Startable):
     """Sends calls to the nodes that serve a flow, and to others when those fail.
 
     Use it as `async with Router(discovery=...) as router:`. It knows the first nodes from then on.
@@ -36,7 +42,7 @@ class Router:
     - `strategy`: who gets the next call: "least-loaded", "peak-ewma", "round-robin", "random" or
       "consistent-hash".
     - `settings`: the limits of the balancer, for all services.
-    - `retry_budget`: how many calls may be made a second time, as a share of all.
+    - `retry_budget`: how many calls of a service may be made again, as a share of all.
     - `timeout`: in seconds, for calls without one.
     - `security`, `insecure`, `heartbeat`: as for `ActorSystem`. A node that dies is noticed within
       two heartbeats.
@@ -59,6 +65,7 @@ class Router:
         system: ActorSystem | None = None,
     ) -> None:
         check_strategy(strategy)
+        check_discovery(discovery)
         self._discovery = discovery
         self._strategy = strategy
         self._settings = settings
@@ -66,8 +73,8 @@ class Router:
         self.system = system or ActorSystem(
             name, security=security, insecure=insecure, heartbeat=heartbeat
         )
-        self._table = ServiceTable(self._make_balancer)
-        self._caller = Caller(self.system, self._table, retry_budget or RetryBudget(), timeout)
+        self._table = ServiceTable(self._make_balancer, retry_budget)
+        self._caller = Caller(self.system, self._table, timeout)
 
     def _make_balancer(self) -> Balancer:
         return Balancer(self._strategy, self._settings, rng=self.system.rng)
@@ -77,6 +84,7 @@ class Router:
     async def start(self) -> None:
         """Find the nodes. Returns once those that are known first have answered, or did not."""
         known = self.system.loop.create_future()
+        self.system._metric_sources[self._read_metrics] = None
         self._caller.actor = self.system.spawn(DiscoveryActor, self._discovery, self._table, known)
         try:
             await asyncio.wait([known], timeout=2 * CONNECT_S)
@@ -87,22 +95,14 @@ class Router:
     async def stop(self) -> None:
         """End the links to the nodes. Calls under way end with `SystemNotRunning`."""
         actor, self._caller.actor = self._caller.actor, None
+        self.system._metric_sources.pop(self._read_metrics, None)
         if self._own_system:
             await self.system.shutdown()
         elif actor is not None:
             actor.stop()
 
-    async def __aenter__(self) -> Self:
-        await self.start()
-        return self
-
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        await self.stop()
+    def _read_metrics(self, readings: Readings) -> None:
+        read_router(self._table, readings)
 
     # --- calls ---
 
@@ -120,8 +120,8 @@ class Router:
 
         `service` is the name of the flow, or `"calculator/add"` for that of one node's service.
         Without a `version` any will do. Calls with one `hash_key` go to one node, as far as its
-        load allows. Calls with one `idempotency_key` run once. `timeout` is in seconds; a flow that
-        calls passes on the time that it has left.
+        load allows. Calls with one `idempotency_key` run once: the others wait for the answer.
+        `timeout` is in seconds; a flow that calls passes on the time that it has left.
 
         A call that a node has not begun goes to another one. A call whose node was lost does too,
         unless the flow is not idempotent: then it raises `OutcomeUnknown`.
@@ -131,7 +131,7 @@ class Router:
         """
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:
-            calling = self.call(
+            crossing = self.call(
                 service,
                 data,
                 timeout=timeout,
@@ -139,13 +139,18 @@ class Router:
                 hash_key=hash_key,
                 idempotency_key=idempotency_key,
             )
-            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(calling, loop))
+            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(crossing, loop))
         caller = self._caller
 
         def begin(left: float | None) -> Calling:
             return caller.begin(service, data, left, version, hash_key, idempotency_key)
 
-        return await caller.run(await caller.begin_patiently(begin, timeout))
+        try:
+            calling = begin(timeout)
+        except NoHealthyEndpoint:
+            calling = await caller.begin_patiently(begin, timeout)
+        with hop(f"call {service}"):
+            return await caller.run(calling)
 
     async def hedge(self, service: str, data: Any = None, **options: Any) -> Any:
         """Like `call`, but a second node is asked too if the first takes longer than usual. The
@@ -154,7 +159,7 @@ class Router:
 
         Raises `ConfigError` for flows that are not idempotent.
         """
-        return await hedged(self._caller, self._begin(service, data, **options))
+        return await hedged(self._caller, await self._begin(service, data, **options))
 
     def stream(self, service: str, data: Any = None, **options: Any) -> AsyncGenerator[Any, None]:
         """Yield the items of a flow that is a generator, as they come. `options` are those of
@@ -164,9 +169,9 @@ class Router:
         `async with contextlib.aclosing(router.stream(...)) as items` does. A slow reader holds it
         up. Raises the errors of `call`.
         """
-        return stream(self._caller, self._begin(service, data, **options))
+        return stream(self._caller, partial(self._begin, service, data, **options))
 
-    def _begin(
+    async def _begin(
         self,
         service: str,
         data: Any,
@@ -174,8 +179,17 @@ class Router:
         timeout: float | None = None,
         version: str | None = None,
         hash_key: str | None = None,
+        plain: bool = False,  # this and `json` are for the command line
+        json: str = "",
     ) -> Calling:
-        return self._caller.begin(service, data, timeout, version, hash_key)
+        caller = self._caller
+
+        def begin(left: float | None) -> Calling:
+            return caller.begin(service, data, left, version, hash_key)
+
+        calling = await caller.begin_patiently(begin, timeout)
+        calling.plain, calling.json = plain, json
+        return calling
 
     def describe(self) -> list[dict[str, Any]]:
         """Return the services that nodes offer, with what is known of their endpoints, as JSON."""

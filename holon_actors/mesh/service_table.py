@@ -6,7 +6,7 @@ A change of one node costs what that node offers, however many services and node
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,11 +15,13 @@ from holon_actors.flows.inputs import Parameters, bind_input
 from holon_actors.mesh.balancing import Balancer, Endpoint
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.offers import parameters_of
-from holon_actors.serving import FlowStatistics
+from holon_actors.mesh.usual_time import UsualTime
+from holon_actors.runtime import RetryBudget
+from holon_actors.runtime.recovery import RetryLedger
+from holon_actors.serving import Code, FlowStatistics
 
 __all__ = ["KnownNode", "Service", "ServiceTable"]
 
-_SAMPLE = 20  # calls, before what they took is taken for usual
 _UNKNOWN_S = 0.1
 
 
@@ -37,10 +39,10 @@ class KnownNode:
     connected: bool = False
     ref: Any = None  # the reference to its actor
     link: Any = None  # and to our actor for it
-    offers: dict[tuple[str, str | None], Offer] = field(default_factory=dict)
+    offers: dict[str, dict[str | None, Offer]] = field(default_factory=dict)  # flow, version
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Service:
     """What callers ask for: a flow's name, perhaps of one node's service, and a version or any."""
 
@@ -49,17 +51,32 @@ class Service:
     node_service: str | None
     version: str | None
     balancer: Balancer
+    # What calls may be made again, hedges included. All names and versions of a flow share it.
+    retries: RetryLedger
     offers: dict[str, Offer] = field(default_factory=dict)  # by instance
+    is_offered: bool = False  # there are offers
     # What follows from the offers, counted, as each call asks for it.
     inputs: Counter[Parameters | None] = field(default_factory=Counter)
     once: int = 0  # offers of flows that must not run again
     statistics: FlowStatistics = field(default_factory=FlowStatistics)
+    _half: UsualTime = field(default_factory=lambda: UsualTime(0.5))
+    _most: UsualTime = field(default_factory=lambda: UsualTime(0.95))
 
     @property
-    def usual_s(self) -> float:
-        """The time within which most calls are answered."""
-        answered = self.statistics.calls.total()
-        return self.statistics.percentile(95) if answered >= _SAMPLE else _UNKNOWN_S
+    def half_s(self) -> float:
+        """The time within which half of the calls are answered, or 0 if it is not known yet."""
+        return self._half.value_s(0.0)
+
+    @property
+    def most_s(self) -> float:
+        """The time within which nearly all calls are answered."""
+        return self._most.value_s(_UNKNOWN_S)
+
+    def count(self, code: Code, took_s: float) -> None:
+        """Count a call that was answered."""
+        self.statistics.count(code, took_s)
+        self._half.observe(took_s)
+        self._most.observe(took_s)
 
     @property
     def at_most_once(self) -> bool:
@@ -70,6 +87,7 @@ class Service:
         """Add or replace what an instance offers."""
         self.discard(instance)
         self.offers[instance] = offer
+        self.is_offered = True
         self.inputs[parameters_of(offer)] += 1
         self.once += offer.at_most_once
 
@@ -77,45 +95,48 @@ class Service:
         """Forget what an instance offers."""
         offer = self.offers.pop(instance, None)
         if offer is not None:
+            self.is_offered = bool(self.offers)
             self.once -= offer.at_most_once
             parameters = parameters_of(offer)
             self.inputs[parameters] -= 1
             if not self.inputs[parameters]:
                 del self.inputs[parameters]
 
-    def check_input(self, data: Any) -> None:
-        """Raise `FlowInputError` if the input fits none of the versions that a call may go to."""
-        refusal: FlowInputError | None = None
+    def check_input(self, data: Any) -> list[str]:
+        """Return the instances whose version of the flow does not take the input: mostly none.
+        Raises `FlowInputError` if no version takes it.
+        """
+        refusals: dict[Parameters, FlowInputError] = {}
         for parameters in self.inputs:
-            if parameters is None:
-                return
-            try:
-                bind_input(self.flow, parameters, data)
-            except FlowInputError as error:
-                refusal = refusal or error
-            else:
-                return
-        if refusal is not None:
-            raise refusal
+            if parameters is not None:
+                try:
+                    bind_input(self.flow, parameters, data)
+                except FlowInputError as error:
+                    refusals[parameters] = error
+        if not refusals:
+            return []
+        if len(refusals) == len(self.inputs):
+            raise next(iter(refusals.values()))
+        return [each for each, offer in self.offers.items() if parameters_of(offer) in refusals]
 
     def fits(self, node: KnownNode, offer: Offer) -> bool:
-        """True if a call may go to this node."""
-        return (
-            offer.flow == self.flow
-            and (self.version is None or offer.version == self.version)
-            and (self.node_service is None or node.service == self.node_service)
-        )
+        """True if a call may go to this node, which offers the flow."""
+        return self.version in (None, offer.version) and self.node_service in (None, node.service)
 
 
 class ServiceTable:
     """The nodes that one router knows."""
 
-    def __init__(self, make_balancer: Callable[[], Balancer]) -> None:
+    def __init__(
+        self, make_balancer: Callable[[], Balancer], budget: RetryBudget | None = None
+    ) -> None:
         self._make_balancer = make_balancer
+        self._budget = budget or RetryBudget()
         self.nodes: dict[str, KnownNode] = {}  # by instance
+        self.is_awaited = True  # until discovery has told the first nodes, or that there are none
         self.out_of_reach: dict[str, str] = {}  # why nodes have not answered yet, by address
         self._nodes_of: dict[str, dict[KnownNode, None]] = {}  # by flow
-        self._services: dict[tuple[str, str | None], Service] = {}
+        self._services: dict[str | tuple[str, str], Service] = {}  # by what `_key` returns
         self._by_flow: dict[str, list[Service]] = {}
 
     # --- nodes ---
@@ -131,21 +152,21 @@ class ServiceTable:
             self.drop(node, now)
         node.service, node.instance, node.ready = change.service, change.instance, change.ready
         self.nodes[node.instance] = node
-        told = {(offer.flow, offer.version) for offer in change.added}
-        removed = node.offers.keys() - told if change.complete else set(change.removed)
-        for key in removed:
-            node.offers.pop(key, None)
-        changed = {flow for flow, _ in removed}
+        changed = set(node.offers) if change.complete else {flow for flow, _ in change.removed}
+        if change.complete:
+            node.offers.clear()
+        for flow, version in change.removed:
+            node.offers.get(flow, {}).pop(version, None)
         for offer in change.added:
-            node.offers[offer.flow, offer.version] = offer
+            node.offers.setdefault(offer.flow, {})[offer.version] = offer
             changed.add(offer.flow)
             self._nodes_of.setdefault(offer.flow, {})[node] = None
-        self._refresh(node, changed or {flow for flow, _ in node.offers}, now)
+        self._refresh(node, changed or set(node.offers), now)
         return None
 
     def drop(self, node: KnownNode, now: float) -> None:
         """Forget a node that discovery has no more."""
-        flows = {flow for flow, _ in node.offers}
+        flows = set(node.offers)
         node.offers.clear()
         self._refresh(node, flows, now)
         if self.nodes.get(node.instance) is node:
@@ -168,7 +189,7 @@ class ServiceTable:
             return [s for s in self._services.values() if node.instance in s.offers]
         return [
             service
-            for flow in {flow for flow, _ in node.offers}
+            for flow in node.offers
             for service in self._by_flow.get(flow, ())
             if node.instance in service.offers
         ]
@@ -176,17 +197,19 @@ class ServiceTable:
     def _refresh(self, node: KnownNode, flows: Iterable[str], now: float) -> None:
         """Bring the services of some flows up to date with one node."""
         for flow in flows:
-            if not any(offered == flow for offered, _ in node.offers):
+            if not node.offers.get(flow):
+                node.offers.pop(flow, None)
                 self._nodes_of.get(flow, {}).pop(node, None)
             for service in self._by_flow.get(flow, ()):
                 self._place(service, node, now)
             if not self._nodes_of.get(flow, True):
                 del self._nodes_of[flow]
                 for service in self._by_flow.pop(flow, ()):
-                    del self._services[service.name, service.version]
+                    del self._services[_key(service.name, service.version)]
 
     def _place(self, service: Service, node: KnownNode, now: float) -> None:
-        offers = [offer for offer in node.offers.values() if service.fits(node, offer)]
+        offered = node.offers.get(service.flow, {}).values()
+        offers = [offer for offer in offered if service.fits(node, offer)]
         if offers and node.ready:
             service.put(node.instance, offers[-1])
             endpoint = Endpoint(node.instance, node.url, node.weight, node.priority, node.zone)
@@ -201,22 +224,24 @@ class ServiceTable:
         """Return a service by the name that callers use: that of a flow, or `node/flow`. None if
         no node offers it.
         """
-        known = self._services.get((name, version))
+        known = self._services.get(name if version is None else (name, version))
         if known is None:
             known = self._made(name, version, now)
-        return known if known is not None and known.offers else None
+        return known if known is not None and known.is_offered else None
 
     def _made(self, name: str, version: str | None, now: float) -> Service | None:
         """Make a service at its first call. Names that nobody offers leave nothing behind."""
         node_service, flow = self._parsed(name)
         if flow not in self._nodes_of:
             return None
-        made = Service(name, flow, node_service, version, self._make_balancer())
+        others = self._by_flow.get(flow)
+        retries = others[0].retries if others else RetryLedger(self._budget)
+        made = Service(name, flow, node_service, version, self._make_balancer(), retries)
         for node in self._nodes_of[flow]:
             self._place(made, node, now)
         if not made.offers:
             return None
-        self._services[name, version] = made
+        self._services[_key(name, version)] = made
         self._by_flow.setdefault(flow, []).append(made)
         return made
 
@@ -227,11 +252,15 @@ class ServiceTable:
         node_service, _, flow = name.partition("/")
         return node_service, flow
 
+    def callable_as(self, flow: str) -> Sequence[Service]:
+        """Return the services under which a flow was called: by several names, or in versions."""
+        return self._by_flow.get(flow, ())
+
     def versions(self, name: str) -> list[str | None]:
         """Return the versions of a service that nodes offer. None stands for flows without one."""
         flow = self._parsed(name)[1]
         nodes = self._nodes_of.get(flow, ())
-        found = {version for node in nodes for offered, version in node.offers if offered == flow}
+        found = {version for node in nodes for version in node.offers[flow]}
         return sorted(found, key=lambda version: version or "")
 
     def ending(self, name: str, version: str | None) -> list[str]:
@@ -241,10 +270,14 @@ class ServiceTable:
             node.url
             for node in self._nodes_of.get(flow, ())
             if node_service in (None, node.service)
-            and any(key[0] == flow and version in (None, key[1]) for key in node.offers)
+            and any(version in (None, offered) for offered in node.offers[flow])
         ]
 
     @property
     def flows(self) -> list[str]:
         """The names of all flows that nodes offer."""
         return sorted(self._nodes_of)
+
+
+def _key(name: str, version: str | None) -> str | tuple[str, str]:
+    return name if version is None else (name, version)

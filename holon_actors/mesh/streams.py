@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from typing import Any
 
 from holon_transports import CodecError
@@ -107,10 +107,13 @@ class _Attempt:
         return self.answered is None or self.read >= (self.answered.value or 0)
 
 
-async def stream(caller: Caller, calling: Calling) -> AsyncGenerator[Any, None]:
+async def stream(
+    caller: Caller, begin: Callable[[], Awaitable[Calling]]
+) -> AsyncGenerator[Any, None]:
     """Yield the items of a flow's generator, or raise its error."""
+    calling = await begin()
     while True:
-        pick = caller.pick(calling)
+        pick = await caller.pick_patiently(calling)
         attempt = _Attempt(caller, calling, pick)
         first_at: float | None = None
         try:

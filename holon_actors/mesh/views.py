@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+import asyncio
+from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any
 
 from holon_actors.flows import FlowInputError
@@ -12,10 +13,17 @@ from holon_actors.mesh.errors import (
     ServiceNotFound,
     ServiceOverloaded,
 )
-from holon_actors.mesh.service_table import ServiceTable
-from holon_actors.serving import Answer, Code, FlowStatistics, OutcomeUnknown
+from holon_actors.mesh.service_table import Service, ServiceTable
+from holon_actors.serving import (
+    Answer,
+    Code,
+    FlowStatistics,
+    OutcomeUnknown,
+    ServedFlow,
+    StreamNeeded,
+)
 
-__all__ = ["answer_of", "described", "measured"]
+__all__ = ["answer_of", "described", "described_flow", "measured", "with_schemas"]
 
 _CODES: tuple[tuple[type[Exception], Code], ...] = (
     (ServiceNotFound, Code.NOT_FOUND),
@@ -24,6 +32,7 @@ _CODES: tuple[tuple[type[Exception], Code], ...] = (
     (CallTimeout, Code.TIMED_OUT),
     (OutcomeUnknown, Code.OUTCOME_UNKNOWN),
     (FlowInputError, Code.INVALID_INPUT),
+    (StreamNeeded, Code.INVALID_INPUT),
 )
 
 
@@ -47,30 +56,74 @@ def measured(statistics: FlowStatistics) -> dict[str, Any]:
     }
 
 
+def described_flow(served: ServedFlow, statistics: Mapping[str, FlowStatistics]) -> dict[str, Any]:
+    """Return a flow of a node, with its counts."""
+    return {
+        "name": served.name,
+        "version": served.version,
+        "tags": list(served.tags),
+        "idempotent": served.idempotent,
+        **measured(statistics.get(served.name, FlowStatistics())),
+    }
+
+
+async def with_schemas(found: dict[str, Any], catalog: Iterable[ServedFlow]) -> dict[str, Any]:
+    """Return a node's description with the schemas of its own flows. These are made in a thread, as
+    they take a millisecond each.
+    """
+    flows = list(catalog)
+    made = await asyncio.to_thread(lambda: [served.described() for served in flows])
+    schemas = {(each["name"], each["version"]): each for each in made}
+    flows_with = [
+        {**schemas.get((each["name"], each["version"]), {}), **each} for each in found["flows"]
+    ]
+    return {**found, "flows": flows_with}
+
+
 def described(table: ServiceTable, now: float) -> list[dict[str, Any]]:
     """Return each flow that nodes offer, with its endpoints."""
-    services = []
+    found = []
     for flow in table.flows:
-        service = table.service(flow, None, now)
-        if service is None:
+        table.service(flow, None, now)  # also if nobody has called it yet
+        services = table.callable_as(flow)
+        endpoints = _endpoints(table, flow, services)
+        if not endpoints:
             continue  # the nodes that have it take no calls
-        services.append(
+        found.append(
             {
                 "name": flow,
-                "versions": list(map(str, table.versions(flow))),
-                **measured(service.statistics),
-                "in_flight": sum(view.in_flight for view in service.balancer.endpoints()),
-                "endpoints": [
-                    {
-                        "instance": view.endpoint.instance,
-                        "node": table.nodes[view.endpoint.instance].service,
-                        "address": view.endpoint.address,
-                        "health": "ok" if view.breaker == "closed" else view.reason,
-                        "breaker": view.breaker,
-                        "in_flight": view.in_flight,
-                    }
-                    for view in service.balancer.endpoints()
-                ],
+                "versions": table.versions(flow),
+                **measured(FlowStatistics.total(service.statistics for service in services)),
+                "in_flight": sum(endpoint["in_flight"] for endpoint in endpoints),
+                "endpoints": endpoints,
             }
         )
-    return services
+    return found
+
+
+def _endpoints(table: ServiceTable, flow: str, services: Iterable[Service]) -> list[dict[str, Any]]:
+    """Return each endpoint of a flow. It has a breaker for each name and version that callers use:
+    one that is not closed is shown.
+    """
+    found: dict[str, dict[str, Any]] = {}
+    for view in (view for service in services for view in service.balancer.endpoints()):
+        health = "ok" if view.breaker == "closed" else view.reason
+        node = table.nodes[view.endpoint.instance]
+        offers = node.offers.get(flow, {}).values()
+        endpoint = found.setdefault(
+            view.endpoint.instance,
+            {
+                "instance": view.endpoint.instance,
+                "node": node.service,
+                "address": view.endpoint.address,
+                "versions": [offer.version for offer in offers],
+                "tags": sorted({tag for offer in offers for tag in offer.tags}),
+                "health": health,
+                "breaker": view.breaker,
+                "in_flight": 0,
+            },
+        )
+        endpoint["in_flight"] += view.in_flight
+        if endpoint["breaker"] == "closed":
+            endpoint.update(health=health, breaker=view.breaker)
+    return list(found.values())

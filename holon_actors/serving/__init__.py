@@ -2,6 +2,7 @@
 
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
+from holon_actors.serving.each import Batch, Part
 from holon_actors.serving.errors import (
     FlowNotServed,
     KeyInUse,
@@ -10,6 +11,8 @@ from holon_actors.serving.errors import (
     OutcomeUnknown,
     ServerDraining,
     ServingError,
+    StoreUnavailable,
+    StreamNeeded,
 )
 from holon_actors.serving.idempotency import IdempotencyStore, MemoryStore, Record
 from holon_actors.serving.server import FlowServer
@@ -17,6 +20,7 @@ from holon_actors.serving.statistics import FlowStatistics
 
 __all__ = [
     "Answer",
+    "Batch",
     "Call",
     "Catalog",
     "Code",
@@ -29,8 +33,11 @@ __all__ = [
     "MemoryStore",
     "NameNeeded",
     "OutcomeUnknown",
+    "Part",
     "Record",
     "ServedFlow",
     "ServerDraining",
     "ServingError",
+    "StoreUnavailable",
+    "StreamNeeded",
 ]

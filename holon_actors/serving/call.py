@@ -3,30 +3,41 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holon_actors.runtime import PriorityLevel
 from holon_actors.runtime.trace_context import TraceContext
 
 __all__ = ["Answer", "Call", "Code"]
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(kw_only=True)  # not frozen, as one is made for each call, and that takes longer
 class Call:
-    """What a caller asks for."""
+    """The request of a caller."""
 
     flow: str
     version: str | None = None  # None: any
     input: Any = None
+    # The JSON text of the input, of a caller who does not know the flow's types, if `input` lacks
+    # digits or bytes of it: see `typed_values.json_values`.
+    json: str = ""
     timeout: float | None = None  # the seconds that the caller still waits; None: no limit told
     idempotency_key: str | None = None
     trace: TraceContext | None = None
+    each: bool = False  # `input` is a `Batch`: the flow runs on each of its inputs
     context: Mapping[str, Any] = field(default_factory=dict)  # values of `flows.context`
+    nested: bool = False  # made by a flow that runs on the same server
+    retried_above: bool = False  # made by a flow that runs again if the call fails
+    priority: PriorityLevel = "normal"
+    convert: Callable[[Any], Any] | None = None  # the result, before it is stored and sent
+    baggage: str = ""  # W3C `baggage`, for the trace that begins here if the call has none
+    on_span: Callable[[TraceContext], None] | None = None  # told the call's span, if it is recorded
 
 
 class Code(enum.StrEnum):
-    """What became of a call. Each protocol has a status of its own for each."""
+    """The outcome of a call. Each protocol maps the codes to its own statuses."""
 
     OK = "ok"
     NOT_FOUND = "not-found"  # no such flow or version

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
+from holon_actors.runtime.streaming import is_generator
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
 
 __all__ = ["Catalog", "Flows", "ServedFlow"]
 
-Flows = Mapping[str, Any] | Iterable[Any]
+Flows = Mapping[str, Any] | Iterable[Any] | Callable[..., Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +24,7 @@ class ServedFlow:
     flow: Flow[Any, Any]
     version: str | None = None
     tags: tuple[str, ...] = ()
+    streams: bool = False  # the flow is a generator: it has items instead of a result
 
     @property
     def idempotent(self) -> bool:
@@ -52,7 +54,7 @@ class Catalog:
             for name, each in flows.items():
                 self.add(name, each)
         else:
-            for each in flows:
+            for each in (flows,) if callable(flows) else flows:
                 self.add(None, each)
 
     def add(
@@ -64,7 +66,7 @@ class Catalog:
         tags: Iterable[str] | None = None,
     ) -> ServedFlow:
         """Serve a flow or function. Without a name it goes by its own. Raises `NameNeeded`, and
-        `ConfigError` if the name and version are taken.
+        `ConfigError` if the name and version are taken, or an argument has the wrong type.
         """
         made = served if isinstance(served, Flow) else flow(served)
         meta = made.meta
@@ -72,9 +74,16 @@ class Catalog:
             if not _has_name(made):
                 raise NameNeeded(served)
             name = meta.name
-        entry = ServedFlow(
-            name, made, version or meta.version, tuple(meta.tags if tags is None else tags)
+        if tags is not None and not isinstance(tags, str):
+            tags = tuple(tags)
+        # Routers are told these facts. Metadata refuses those of a wrong type.
+        facts = replace(
+            meta,
+            name=name,
+            version=version or meta.version,
+            tags=meta.tags if tags is None else tags,
         )
+        entry = ServedFlow(name, made, facts.version, facts.tags, is_generator(made))
         versions = self._flows.setdefault(name, {})
         if entry.version in versions:
             raise ConfigError(f"a flow {name!r} with version {entry.version!r} is served already")
@@ -98,7 +107,7 @@ class Catalog:
             return next(reversed(versions.values()))
         if versions and version in versions:
             return versions[version]
-        raise FlowNotServed(name, version, self.names)
+        raise FlowNotServed(name, version, self.names, tuple(versions or ()))
 
     @property
     def names(self) -> list[str]:

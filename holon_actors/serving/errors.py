@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from holon_actors import errors
 from holon_actors.errors import HolonError
@@ -15,7 +15,15 @@ __all__ = [
     "OutcomeUnknown",
     "ServerDraining",
     "ServingError",
+    "StoreUnavailable",
+    "StreamNeeded",
 ]
+
+
+def listed(versions: Collection[str | None]) -> str:
+    """Return the versions of a flow as a text."""
+    texts = [repr(version) for version in versions if version is not None]
+    return ", ".join([*texts, "one without a version"] if None in versions else texts)
 
 
 class ServingError(HolonError):
@@ -23,15 +31,27 @@ class ServingError(HolonError):
 
 
 class FlowNotServed(ServingError, LookupError):
-    """No flow of this name and version is served here. `served` has the names that are."""
+    """No flow of this name and version is served here. `served` has the names that are, `versions`
+    those of this flow.
+    """
 
-    def __init__(self, flow: str, version: str | None, served: Sequence[str]) -> None:
-        wanted = repr(flow) if version is None else f"{flow!r} version {version!r}"
-        listed = ", ".join(served[:20]) + (", ..." if len(served) > 20 else "")
-        super().__init__(f"no flow {wanted} is served here; there is {listed or 'none'}")
+    def __init__(
+        self,
+        flow: str,
+        version: str | None,
+        served: Sequence[str],
+        versions: Sequence[str | None] = (),
+    ) -> None:
+        if versions:
+            text = f"flow {flow!r} has no version {version!r} here; there is {listed(versions)}"
+        else:
+            names = ", ".join(served[:20]) + (", ..." if len(served) > 20 else "")
+            text = f"no flow {flow!r} is served here; there is {names or 'none'}"
+        super().__init__(text)
         self.flow = flow
         self.version = version
         self.served = tuple(served)
+        self.versions = tuple(versions)
 
 
 class NameNeeded(ServingError, ValueError):
@@ -43,6 +63,14 @@ class NameNeeded(ServingError, ValueError):
         )
 
 
+class StreamNeeded(ServingError, TypeError):
+    """The flow is a generator, and was called for a result. Read its items with `stream`."""
+
+    def __init__(self, flow: str) -> None:
+        super().__init__(f"flow {flow!r} is a generator: use stream({flow!r}, ...) instead of call")
+        self.flow = flow
+
+
 class ServerDraining(ServingError, RuntimeError):
     """The server takes no new calls, as it is about to end. The call has not begun: another server
     can take it.
@@ -50,6 +78,14 @@ class ServerDraining(ServingError, RuntimeError):
 
     def __init__(self, retry_after: float) -> None:
         super().__init__("the server is about to end, and has not begun the call")
+        self.retry_after = retry_after
+
+
+class StoreUnavailable(ServingError, ConnectionError):
+    """The store of idempotency keys does not answer. The call has not begun: ask again later."""
+
+    def __init__(self, retry_after: float) -> None:
+        super().__init__("idempotency keys cannot be looked up just now; the call has not begun")
         self.retry_after = retry_after
 
 

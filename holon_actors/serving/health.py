@@ -1,15 +1,17 @@
 """A small HTTP server for orchestrators: `/healthz`, `/readyz` and `/metrics`.
 
-It runs in a thread, so that it answers while the event loop is blocked, which is what `/healthz` is
-for: it asks the loop for a turn, and says 503 if there is none within a second.
+The server runs in a thread and therefore answers while the event loop is blocked. `/healthz`
+schedules a callback on the loop, and returns 503 if the callback has not run within a second.
 """
 
 from __future__ import annotations
 
 import asyncio
+import socket
 import threading
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 from typing import Any
 
 from holon_transports import EndpointInUse
@@ -19,6 +21,18 @@ __all__ = ["HealthServer"]
 TURN_S = 1.0
 _PLAIN = "text/plain; charset=utf-8"
 _METRICS = "text/plain; version=0.0.4; charset=utf-8"
+
+
+class _Server(ThreadingHTTPServer):
+    daemon_threads = True
+
+    def server_bind(self) -> None:
+        """Listen. The base class would ask the DNS for the name of this host."""
+        TCPServer.server_bind(self)
+
+
+class _Server6(_Server):
+    address_family = socket.AF_INET6
 
 
 class HealthServer:
@@ -53,11 +67,10 @@ class HealthServer:
                 """Say nothing: probes come every few seconds."""
 
         try:
-            self._server = ThreadingHTTPServer((host, port), Handler)
+            self._server = (_Server6 if ":" in host else _Server)((host, port), Handler)
         except OSError as error:
-            raise EndpointInUse(f"http://{host}:{port}", str(error.strerror)) from error
-        self._server.daemon_threads = True
-        self.port: int = self._server.server_address[1]
+            raise EndpointInUse(_url(host, port), str(error.strerror)) from error
+        self.url = _url(host, self._server.server_address[1])
         self._thread = threading.Thread(
             target=self._server.serve_forever, name="holon-health", daemon=True
         )
@@ -98,3 +111,7 @@ class HealthServer:
         except RuntimeError:  # it has been closed
             return None
         return found[0] if answered.wait(TURN_S) else None
+
+
+def _url(host: str, port: int) -> str:
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"

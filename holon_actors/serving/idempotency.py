@@ -1,8 +1,8 @@
-"""Idempotency keys: a call that is made twice with one key runs once.
+"""Idempotency keys: calls with the same key run once.
 
-The store keeps a record for each key. A record is held by the server that runs the call, which
-renews it. If that server dies, the record runs out, and nobody knows what became of the call: only
-a flow that may run twice is run again.
+The store keeps a record for each key. The server that runs the call holds the record, and renews
+the hold. If the server dies, the hold expires and the outcome of the call is unknown. Only flows
+that may run twice are then run again.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ __all__ = ["IdempotencyStore", "MemoryStore", "Record"]
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """What is known of a key.
+    """The record of a key.
 
-    `fingerprint` stands for the flow and its input. `answer` is what the first call was answered
-    with, encoded. State "lost": the server that ran the call has died.
+    `fingerprint` is a digest of the flow and its input. `answer` is the encoded answer of the first
+    call. State "lost" means that the server of the call has died.
     """
 
     fingerprint: str
@@ -53,11 +53,22 @@ class IdempotencyStore(Protocol):
 
 
 class MemoryStore:
-    """Keeps the records of one process. They do not survive it."""
+    """Keeps the records of one process. They do not survive it.
 
-    def __init__(self, clock: Callable[[], float], *, max_size: int = 100_000) -> None:
+    At most `max_size` records and `max_bytes` of answers: the oldest go first.
+    """
+
+    def __init__(
+        self,
+        clock: Callable[[], float],
+        *,
+        max_size: int = 100_000,
+        max_bytes: int = 100_000_000,
+    ) -> None:
         self._clock = clock
-        self._max_size = max_size  # the oldest records go first
+        self._max_size = max_size
+        self._max_bytes = max_bytes
+        self._bytes = 0  # Invariant: the length of all answers in `_records`
         self._records: OrderedDict[str, tuple[Record, float]] = OrderedDict()  # with their ends
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
@@ -88,15 +99,26 @@ class MemoryStore:
 
     async def forget(self, key: str) -> None:
         """See `IdempotencyStore`."""
-        self._records.pop(key, None)
+        self._drop(key)
 
     def _store(self, key: str, record: Record, ends_at: float) -> None:
+        self._drop(key)
         self._records[key] = (record, ends_at)
-        self._records.move_to_end(key)
-        if len(self._records) > self._max_size:
-            self._drop_oldest()
+        self._bytes += len(record.answer)
+        while len(self._records) > self._max_size or self._bytes > self._max_bytes:
+            oldest = self._oldest()
+            if oldest == key:
+                break  # a large answer is kept at least until the next one comes
+            self._drop(oldest)
 
-    def _drop_oldest(self) -> None:
-        """Make room. A running call keeps its record, unless all are running."""
+    def _drop(self, key: str) -> None:
+        record, _ = self._records.pop(key, (_NOTHING, 0.0))
+        self._bytes -= len(record.answer)
+
+    def _oldest(self) -> str:
+        """Return the next key to drop. A running call keeps its record, unless all are running."""
         done = (key for key, (record, _) in self._records.items() if record.state != "running")
-        self._records.pop(next(done, next(iter(self._records))))
+        return next(done, next(iter(self._records)))
+
+
+_NOTHING = Record("", "lost")

@@ -1,47 +1,63 @@
-"""The counts of served flows as Prometheus text."""
+"""The metrics of served flows, and of what runs them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from itertools import accumulate
+from collections.abc import Iterable, Mapping
+from typing import Any
 
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.metrics import read_system
+from holon_actors.metric_values import Distribution, Metric, Readings
 from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
 
-__all__ = ["metrics_text"]
+__all__ = ["METRICS", "metrics_text", "read_flows", "systems_of"]
+
+CALLS = Metric(
+    "holon_flow_calls_total",
+    "counter",
+    "Calls that have ended, by what became of them.",
+    ("flow", "code"),
+)
+UNDER_WAY = Metric("holon_flow_calls_under_way", "gauge", "Calls that have not ended.", ("flow",))
+SECONDS = Metric(
+    "holon_flow_seconds", "histogram", "The time from a call to its answer.", ("flow",)
+)
+
+METRICS = (CALLS, UNDER_WAY, SECONDS)
 
 
-def metrics_text(statistics: Mapping[str, FlowStatistics]) -> str:
-    """Return calls by outcome, calls under way, and latencies, of each flow."""
-    return "\n".join([*_calls(statistics), *_in_flight(statistics), *_latencies(statistics), ""])
+def systems_of(server: Any) -> tuple[ActorSystem, ...]:
+    """Return the actor systems of a server and of its engine, as far as they have started. Of
+    several servers in one, those of all.
+    """
+    parts = getattr(server, "_ways", None)
+    if parts is not None:
+        return tuple(dict.fromkeys(system for part in parts for system in systems_of(part)))
+    engine = getattr(server, "_engine", None)
+    own = getattr(server, "system", None), getattr(engine, "system", None)
+    return tuple(dict.fromkeys(each for each in own if isinstance(each, ActorSystem)))
 
 
-def _calls(statistics: Mapping[str, FlowStatistics]) -> Iterator[str]:
-    yield "# HELP holon_flow_calls_total Calls that have ended, by what became of them."
-    yield "# TYPE holon_flow_calls_total counter"
+def metrics_text(
+    statistics: Mapping[str, FlowStatistics], systems: Iterable[ActorSystem] = ()
+) -> str:
+    """Return the counts of a server's flows as Prometheus text, with all metrics of the actor
+    systems that it uses.
+    """
+    readings = Readings()
+    readings.declare(*METRICS)
+    read_flows(statistics, readings)
+    for system in dict.fromkeys(systems):
+        found = read_system(system)
+        found.drop(*METRICS)  # those of all servers on the system, this one included
+        readings.take(found)
+    return readings.text()
+
+
+def read_flows(statistics: Mapping[str, FlowStatistics], readings: Readings) -> None:
+    """Add calls by outcome, calls under way, and latencies, of each flow."""
     for name, flow in statistics.items():
         for code, count in flow.calls.items():
-            yield f'holon_flow_calls_total{{flow="{_escaped(name)}",code="{code}"}} {count}'
-
-
-def _in_flight(statistics: Mapping[str, FlowStatistics]) -> Iterator[str]:
-    yield "# HELP holon_flow_calls_under_way Calls that have not ended."
-    yield "# TYPE holon_flow_calls_under_way gauge"
-    for name, flow in statistics.items():
-        yield f'holon_flow_calls_under_way{{flow="{_escaped(name)}"}} {flow.in_flight}'
-
-
-def _latencies(statistics: Mapping[str, FlowStatistics]) -> Iterator[str]:
-    yield "# HELP holon_flow_seconds The time from a call to its answer."
-    yield "# TYPE holon_flow_seconds histogram"
-    for name, flow in statistics.items():
-        label = f'flow="{_escaped(name)}"'
-        counts = [*accumulate(flow.latencies)]
-        for bound, count in zip(map("{:g}".format, BOUNDS_S), counts, strict=False):
-            yield f'holon_flow_seconds_bucket{{{label},le="{bound}"}} {count}'
-        yield f'holon_flow_seconds_bucket{{{label},le="+Inf"}} {counts[-1]}'
-        yield f"holon_flow_seconds_sum{{{label}}} {flow.seconds:.6f}"
-        yield f"holon_flow_seconds_count{{{label}}} {counts[-1]}"
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
+            readings.add(CALLS, count, name, code)
+        readings.add(UNDER_WAY, flow.in_flight, name)
+        readings.add(SECONDS, Distribution(BOUNDS_S, tuple(flow.latencies), flow.seconds), name)

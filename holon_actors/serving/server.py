@@ -9,22 +9,39 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
 from functools import partial
 from typing import Any
 
 from holon_actors.flows import Context, Flow, FlowInputError
+from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.schema import prepare_input
 from holon_actors.flows.shape import entry_of
+from holon_actors.metric_values import Readings
 from holon_actors.random_source import RandomSource
-from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded, Execution, WrongIsolation
+from holon_actors.runtime import (
+    Engine,
+    EngineClosed,
+    EngineOverloaded,
+    Execution,
+    FlowExited,
+    WrongIsolation,
+)
+from holon_actors.runtime.flow_spans import follow_call, tracer_of
+from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.streaming import submit_stream
-from holon_actors.runtime.trace_context import TraceContext, current_trace
+from holon_actors.runtime.submission import submit_now
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
-from holon_actors.serving.errors import FlowNotServed, ServerDraining
+from holon_actors.serving.each import each
+from holon_actors.serving.errors import FlowNotServed, ServerDraining, StreamNeeded
+from holon_actors.serving.expired_calls import DropLimit
 from holon_actors.serving.idempotency import IdempotencyStore
+from holon_actors.serving.metrics import read_flows
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
+from holon_actors.trace_context import TraceContext, current_trace, valid_baggage
+from holon_actors.tracer import Tracer
+from holon_actors.typed_values.json_values import exact_value
 
 __all__ = ["FlowServer"]
 
@@ -32,13 +49,12 @@ Put = Callable[[Any], Awaitable[None]]
 
 TIMEOUT_S = 30.0  # of a call that tells none
 DRAIN_RETRY_S = 1.0
-_NOTHING = nullcontext()
 
 
 class FlowServer:
     """Runs the flows of a catalog on an engine, for callers elsewhere.
 
-    Invariant: once `drain` has been called, no call begins.
+    Invariant: once `drain` has been called, no call begins but those that flows under way make.
     """
 
     def __init__(
@@ -59,16 +75,24 @@ class FlowServer:
         self._rng = rng
         self._answers = None if store is None else StoredAnswers(store, encoding)
         self._timeout_s = timeout
+        self._drop_limits: dict[str, DropLimit] = {}  # by the flow's name
         self._draining = False
+        self._cancelling = False  # the drain has taken too long
         self._running: set[Execution[Any]] = set()
         self._in_flight = 0
-        self._idle = asyncio.Event()
-        self._idle.set()
+        self._idle = asyncio.Event()  # set when the last call ends during a drain
+        engine._servers.add(self)
+        for served in catalog:
+            prepare_input(served.flow)  # the first call would hold up all others
 
     @property
     def ready(self) -> bool:
         """True while calls are taken."""
         return not self._draining
+
+    def read_metrics(self, readings: Readings) -> None:
+        """Add the counts of all flows."""
+        read_flows(self.statistics, readings)
 
     async def answer(self, call: Call, put: Put | None = None) -> Answer:
         """Run the flow of a call, and return its result or error. With `put` the flow is a
@@ -81,7 +105,11 @@ class FlowServer:
         code = Code.CANCELLED
         try:
             try:
-                answer = await self._once(call, served, put)
+                if call.idempotency_key is None or self._answers is None or put is not None:
+                    answer = await self._run(call, served, put)
+                else:
+                    run = partial(self._run, call, served, put)
+                    answer = await self._answers.once(call.idempotency_key, call, served, run)
             except Exception as error:  # noqa: BLE001  # of the store of answers
                 answer = Answer(Code.FAILED, error=error)
             code = answer.code
@@ -90,8 +118,8 @@ class FlowServer:
         return answer
 
     def begin(self, call: Call, answered: Callable[[Answer], None]) -> Execution[Any] | None:
-        """Do what `answer` does for a call without a key, and without a task of its own:
-        `answered` is called with the answer, at once or later. Returns what can be cancelled.
+        """Do what `answer` does, without a task, for a call without a key and `convert`. `answered`
+        is called with the answer, at once or later. Returns what can be cancelled.
         """
         served = self._found(call)
         if isinstance(served, Answer):
@@ -110,11 +138,14 @@ class FlowServer:
             self._leave(counting, answer.code)
             answered(answer)
 
+        if begun.done():  # a callback would wait for the next turn of the event loop
+            end(begun)
+            return None
         begun.add_done_callback(end)
         return begun
 
     def _found(self, call: Call) -> ServedFlow | Answer:
-        if self._draining:
+        if self._draining and (self._cancelling or not call.nested):
             error = ServerDraining(DRAIN_RETRY_S)
             return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
         try:
@@ -129,7 +160,6 @@ class FlowServer:
             statistics = self.statistics[served.name] = FlowStatistics()
         statistics.in_flight += 1
         self._in_flight += 1
-        self._idle.clear()
         return statistics, self._clock()
 
     def _leave(self, counting: tuple[FlowStatistics, float], code: Code) -> None:
@@ -137,14 +167,8 @@ class FlowServer:
         statistics.in_flight -= 1
         statistics.count(code, self._clock() - began)
         self._in_flight -= 1
-        if not self._in_flight:
+        if self._draining and not self._in_flight:
             self._idle.set()
-
-    async def _once(self, call: Call, served: ServedFlow, put: Put | None) -> Answer:
-        run = partial(self._run, call, served, put)
-        if call.idempotency_key is None or self._answers is None or put is not None:
-            return await run()
-        return await self._answers.once(call.idempotency_key, call, served, run)
 
     async def _run(self, call: Call, served: ServedFlow, put: Put | None) -> Answer:
         execution = self._begun(call, served, put)
@@ -159,42 +183,89 @@ class FlowServer:
             pass
         finally:
             self._running.discard(execution)
-        return _outcome(execution, served.flow)
+        answer = _outcome(execution, served.flow)
+        if call.convert is None or answer.code is not Code.OK:
+            return answer
+        return Answer(Code.OK, call.convert(answer.value))
 
     def _begun(self, call: Call, served: ServedFlow, put: Put | None) -> Execution[Any] | Answer:
         """Ask the engine for admission. The flow gets the trace and the context of the call."""
+        if served.streams and put is None:
+            return Answer(Code.INVALID_INPUT, error=StreamNeeded(served.name))
         timeout_s = self._timeout_s if call.timeout is None else max(0.0, call.timeout)
+        if timeout_s == 0 and not self._may_drop(served):
+            timeout_s = self._timeout_s
         above = call.trace
-        trace = TraceContext.begin(self._rng) if above is None else above.child(self._rng)
+        tracer = tracer_of(self.engine)
+        trace = self._span_of(call, tracer)
         token = current_trace.set(trace)
+        mark = retried_elsewhere.set(True) if call.retried_above else None
         try:
-            with Context(call.context).active() if call.context else _NOTHING:
-                if put is None:
-                    execution = self.engine.submit(served.flow, call.input, timeout=timeout_s)
-                else:
-                    execution = submit_stream(
-                        self.engine, served.flow, call.input, put, timeout=timeout_s
-                    )
+            if call.context:
+                with Context(call.context).active():
+                    execution = self._submitted(call, served, put, timeout_s)
+            else:
+                execution = self._submitted(call, served, put, timeout_s)
         except (FlowInputError, WrongIsolation) as error:
             return Answer(Code.INVALID_INPUT, error=error)
         except EngineOverloaded as error:
             return Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
         except EngineClosed as error:
             return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
+        except Exception as error:  # noqa: BLE001  # whatever a validator of the user's raises
+            return Answer(Code.FAILED, error=error)
         finally:
             current_trace.reset(token)
-        self._running.add(execution)
+            if mark is not None:
+                retried_elsewhere.reset(mark)
+        if tracer is not None and trace.sampled:
+            follow_call(execution, trace, "" if above is None else above.span_id, tracer)
+            if call.on_span is not None:
+                call.on_span(trace)
+        if not execution.done():
+            self._running.add(execution)
         return execution
+
+    def _span_of(self, call: Call, tracer: Tracer | None) -> TraceContext:
+        """Return the span of a call: in its caller's trace, or the first one of a new trace."""
+        if call.trace is not None:
+            span = call.trace.child(self._rng)
+        else:
+            span = TraceContext.begin(self._rng) if tracer is None else tracer.draw()
+            if call.baggage:
+                span.baggage = valid_baggage(call.baggage)
+        return span
+
+    def _submitted(
+        self, call: Call, served: ServedFlow, put: Put | None, timeout_s: float
+    ) -> Execution[Any]:
+        flow = each(served.flow) if call.each else served.flow
+        data = call.input
+        if call.json:
+            data = InputTypes(served.flow).fit(exact_value(call.json)).value
+        if call.priority != "normal" and put is None:
+            return self.engine.submit(flow, data, timeout=timeout_s, priority=call.priority)
+        if put is None:
+            return submit_now(self.engine, flow, data, timeout=timeout_s)
+        return submit_stream(self.engine, flow, data, put, timeout=timeout_s)
+
+    def _may_drop(self, served: ServedFlow) -> bool:
+        """Return whether to drop a call whose time was over when it came."""
+        limit = self._drop_limits.setdefault(served.name, DropLimit())
+        return limit.may_drop(self.statistics[served.name].calls.total(), self._clock())
 
     async def drain(self, timeout: float) -> int:
         """Take no new calls, wait for those under way, and cancel what is left after `timeout`
         seconds. Returns the number of calls that were cancelled.
         """
         self._draining = True
+        if not self._in_flight:
+            self._idle.set()
         try:
             async with asyncio.timeout(timeout):
                 await self._idle.wait()
         except TimeoutError:
+            self._cancelling = True
             left = tuple(self._running)
             for execution in left:
                 execution.cancel()
@@ -206,7 +277,11 @@ class FlowServer:
 def _outcome(execution: Execution[Any], served: Flow[Any, Any]) -> Answer:
     """Return what has become of an execution that is done."""
     if execution.cancelled():
-        return Answer(Code.CANCELLED)  # by `drain`, or by the flow itself
+        if execution.withdrawn:
+            return Answer(Code.CANCELLED)  # by the caller, or by `drain`
+        # Another server would be asked after a cancellation, and this one seem to be ill.
+        name = served.meta.name
+        return Answer(Code.FAILED, error=FlowExited(name, asyncio.CancelledError()))
     error = execution.exception()
     if error is None:
         return Answer(Code.OK, execution.result())

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import accumulate
+from operator import add
 
 from holon_actors.serving.call import Code
 
@@ -23,6 +25,17 @@ class FlowStatistics:
     latencies: list[int] = field(default_factory=lambda: [0] * (len(BOUNDS_S) + 1))
     seconds: float = 0.0  # of all calls together
     in_flight: int = 0
+
+    @classmethod
+    def total(cls, parts: Iterable[FlowStatistics]) -> FlowStatistics:
+        """Return the sum of several statistics."""
+        found = cls()
+        for part in parts:
+            found.calls += part.calls
+            found.latencies = list(map(add, found.latencies, part.latencies))
+            found.seconds += part.seconds
+            found.in_flight += part.in_flight
+        return found
 
     def count(self, code: Code, seconds: float) -> None:
         """Count a call that has ended."""

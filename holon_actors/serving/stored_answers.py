@@ -14,7 +14,7 @@ from holon_transports import codec
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
-from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown
+from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, StoreUnavailable
 from holon_actors.serving.idempotency import IdempotencyStore, Record
 
 __all__ = ["Encoding", "StoredAnswers"]
@@ -22,12 +22,13 @@ __all__ = ["Encoding", "StoredAnswers"]
 HOLD_S = 10.0  # longer: a key of a server that died is free later; shorter: more renewals
 KEEP_S = 24 * 3600.0
 ASK_AGAIN_S = 0.5
+STORE_RETRY_S = 1.0
 
 _logger = logging.getLogger("holon_actors")
 
 
 class Encoding(Protocol):
-    """How inputs and results become bytes, such as the module `holon_transports.codec`."""
+    """Encodes inputs and results as bytes, like the module `holon_transports.codec`."""
 
     def dumps(self, value: Any, /) -> bytes: ...
 
@@ -49,7 +50,13 @@ class StoredAnswers:
     ) -> Answer:
         """Run the call, unless its key is known."""
         fingerprint = self._fingerprint(call, served)
-        record = await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
+        try:
+            async with asyncio.timeout(call.timeout):  # a store that is away may take longer
+                record = await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
+        except Exception as error:  # noqa: BLE001  # whatever a store raises
+            _logger.warning("an idempotency key could not be looked up: %r", error)
+            away = StoreUnavailable(STORE_RETRY_S)
+            return Answer(Code.OVERLOADED, error=away, retry_after=STORE_RETRY_S)
         if record is not None:
             return self._answer_of(key, record, fingerprint, served)
         try:
@@ -99,7 +106,7 @@ class StoredAnswers:
         return answer
 
     def _fingerprint(self, call: Call, served: ServedFlow) -> str:
-        data = self._encoding.dumps([served.name, served.version, call.input])
+        data = self._encoding.dumps([served.name, served.version, call.json or call.input])
         return hashlib.blake2b(data, digest_size=16).hexdigest()
 
     def _answer_of(self, key: str, record: Record, fingerprint: str, served: ServedFlow) -> Answer:

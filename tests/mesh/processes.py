@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import pty
 import signal
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-__all__ = ["FLOWS", "NodeProcess", "holon", "start_node"]
+__all__ = ["FLOWS", "NodeProcess", "holon", "start_node", "started", "watched"]
 
 REPOSITORY = Path(__file__).parents[2]
 FLOWS = Path(__file__).with_name("sample_flows.py")
@@ -26,6 +28,7 @@ class NodeProcess:
         self.address: str = said["address"]
         self.instance: str = said["instance"]
         self.flows: list[str] = said["flows"]
+        self.health: str = said.get("health", "")  # the URL, with --health
 
     def signal(self, number: signal.Signals) -> None:
         """Send a signal, such as SIGSTOP."""
@@ -44,20 +47,42 @@ class NodeProcess:
 
 async def holon(*args: object) -> tuple[int, str, str]:
     """Run a command. Returns its exit code, and what it wrote to stdout and stderr."""
-    process = await _started(*map(str, args))
+    process = await started(*map(str, args))
     out, errors = await process.communicate()
     assert process.returncode is not None
     return process.returncode, out.decode(), errors.decode()
 
 
-async def _started(*args: str) -> Process:
+async def watched(*args: object) -> AsyncIterator[tuple[str, Process]]:
+    """Run a command on a terminal. Yields all that it has shown so far, whenever there is more."""
+    terminal, end = pty.openpty()
+    process = await started(*map(str, args), stdout=end)
+    os.close(end)
+    shown = b""
+    try:
+        while more := await asyncio.to_thread(_read_terminal, terminal):
+            shown += more
+            yield shown.decode(errors="replace"), process
+    finally:
+        os.close(terminal)
+        await process.communicate()
+
+
+def _read_terminal(terminal: int) -> bytes:
+    try:
+        return os.read(terminal, 65_536)
+    except OSError:  # Linux: nobody has the other end
+        return b""
+
+
+async def started(*args: str, stdout: int = PIPE) -> Process:
     kept = {name: value for name, value in os.environ.items() if not name.startswith("HOLON")}
     paths = f"{REPOSITORY}:{REPOSITORY / 'transports'}"
     return await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", START, *args),
         env=kept | {"PYTHONPATH": paths},
         stdin=DEVNULL,
-        stdout=PIPE,
+        stdout=stdout,
         stderr=PIPE,
     )
 
@@ -65,7 +90,7 @@ async def _started(*args: str) -> Process:
 async def start_node(port: int = 0, flows: Path = FLOWS, **options: object) -> NodeProcess:
     """Start a node, and wait until it takes calls."""
     more = [f"--{name.replace('_', '-')}={value}" for name, value in options.items()]
-    process = await _started("node", str(flows), "--port", str(port), "--json", *more)
+    process = await started("node", str(flows), "--port", str(port), "--json", *more)
     assert process.stdout is not None
     line = await process.stdout.readline()
     if not line:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
+from decimal import Decimal
 
 from holon_actors import flow
 
@@ -17,6 +19,22 @@ async def double(x: int) -> int:
 async def charge(customer: str) -> str:
     await asyncio.sleep(0.005)
     return customer
+
+
+@dataclass
+class Price:
+    item: str
+    money: Decimal
+
+
+@flow
+def price(item: str) -> list[Price]:
+    return [Price(item, Decimal("1.50"))]
+
+
+@flow
+def exact(money: Decimal, data: bytes) -> list[str]:
+    return [str(money), data.hex()]
 
 
 @flow

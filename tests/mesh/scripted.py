@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from holon_actors import Actor, ActorRef, ActorSystem
@@ -11,10 +11,34 @@ from holon_actors.mesh.messages import Answered, CallFlow, Offer, Offers, Subscr
 from holon_actors.serving import Code
 from holon_actors.testing import Simulation
 
-__all__ = ["OVERLOADED", "Listed", "ScriptedNode", "run"]
+__all__ = [
+    "LOST",
+    "OVERLOADED",
+    "Listed",
+    "Script",
+    "ScriptedNode",
+    "done",
+    "lose",
+    "refuse",
+    "run",
+]
 
 OVERLOADED = Answered(Code.OVERLOADED.value, None, None, 2.0)
-Script = Callable[[CallFlow], Answered | None]  # None: no answer
+LOST = Answered(Code.CANCELLED.value)  # the node has cancelled it, as it ended
+# None: no answer.
+Script = Callable[[CallFlow], Answered | Awaitable[Answered] | None]
+
+
+def done(call: CallFlow) -> Answered:
+    return Answered(Code.OK.value, call.input)
+
+
+def refuse(_: CallFlow) -> Answered:
+    return OVERLOADED
+
+
+def lose(_: CallFlow) -> Answered:
+    return LOST
 
 
 class Listed(StaticDiscovery):
@@ -33,10 +57,12 @@ class Listed(StaticDiscovery):
 
 
 class ScriptedNode(Actor):
-    """Offers the flow "work", and notes the calls that come."""
+    """Offers flows, and notes the calls that come."""
 
-    def __init__(self, instance: str, script: Script, calls: list[CallFlow], offer: Offer) -> None:
-        self._offers = Offers("scripted", instance, ready=True, added=(offer,), complete=True)
+    def __init__(
+        self, instance: str, script: Script, calls: list[CallFlow], offers: tuple[Offer, ...]
+    ) -> None:
+        self._offers = Offers("scripted", instance, ready=True, added=offers, complete=True)
         self._script = script
         self._calls = calls
 
@@ -57,18 +83,21 @@ def run(
     scripts: dict[str, Script],
     scenario: Callable[[Simulation, Router], Awaitable[None]],
     *,
+    flows: Iterable[str] = ("work",),
     at_most_once: bool = False,
     **options: Any,
 ) -> list[CallFlow]:
     """Run a scenario with a router and a node for each script. Returns the calls that came."""
     calls: list[CallFlow] = []
-    offer = Offer("work", idempotent=not at_most_once, at_most_once=at_most_once)
+    offers = tuple(
+        Offer(name, idempotent=not at_most_once, at_most_once=at_most_once) for name in flows
+    )
 
     async def main(sim: Simulation) -> None:
         for name, script in scripts.items():
 
             async def start(system: ActorSystem, script: Script = script) -> None:
-                system.spawn(ScriptedNode, system.name, script, calls, offer, name="mesh")
+                system.spawn(ScriptedNode, system.name, script, calls, offers, name="mesh")
 
             sim.node(name, start=start)
         discovery = StaticDiscovery([f"sim://{name}" for name in scripts])

@@ -3,19 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import pytest
 
 from holon_actors import ActorRef, Engine, flow
-from holon_actors.mesh import MeshNode, NodeAddress, NoHealthyEndpoint, Router, StaticDiscovery
+from holon_actors.mesh import (
+    Change,
+    MeshNode,
+    NodeAddress,
+    NoHealthyEndpoint,
+    Router,
+    StaticDiscovery,
+    call,
+)
 from holon_actors.mesh.messages import Answered, CallFlow, CheckHealth
 from holon_actors.serving import Code
 from holon_actors.testing import Simulation
 from tests.mesh.scripted import Listed
 
 DELAY_S = 5.0
+DISCOVERY = StaticDiscovery(["sim://n1"])
 Scenario = Callable[[Simulation, MeshNode, Router, ActorRef[Any]], Awaitable[None]]
 
 
@@ -23,6 +32,12 @@ Scenario = Callable[[Simulation, MeshNode, Router, ActorRef[Any]], Awaitable[Non
 async def wait(seconds: float) -> str:
     await asyncio.sleep(seconds)
     return "done"
+
+
+@flow
+async def letters(text: str) -> AsyncIterator[str]:
+    for letter in text:
+        yield letter
 
 
 def run(scenario: Scenario, discovery: Listed | None = None) -> None:
@@ -52,7 +67,7 @@ async def code_of(node: ActorRef[Any], seconds: float) -> str:
     return answered.code
 
 
-def test_a_node_that_ends_tells_others_then_waits_then_refuses_then_cancels() -> None:
+def test_rule_32_a_node_that_ends_tells_others_then_waits_then_refuses_then_cancels() -> None:
     listed = Listed()
 
     async def scenario(_: Simulation, node: MeshNode, router: Router, old: ActorRef[Any]) -> None:
@@ -126,5 +141,84 @@ def test_a_call_waits_for_a_node_that_is_about_to_start_or_to_come_back() -> Non
             with pytest.raises(NoHealthyEndpoint, match="tried sim://n1"):
                 await router.call("wait", 0.0)
             assert 5.0 <= loop.time() - began < 5.5
+
+    Simulation(1).run(main)
+
+
+def test_streams_and_hedged_calls_wait_for_a_node_too() -> None:
+    async def main(sim: Simulation) -> None:
+        loop = asyncio.get_running_loop()
+        discovery = StaticDiscovery(["sim://n1"])
+
+        async with Router(discovery=discovery, system=sim.node("client")) as router:
+
+            async def read() -> list[object]:
+                return [item async for item in router.stream("letters", "ab")]
+
+            reading = loop.create_task(read())
+            hedging = loop.create_task(router.hedge("wait", 0.0))
+            await asyncio.sleep(2.0)
+            system = sim.node("n1")
+            engine = Engine(system=system)
+            async with MeshNode("s", system=system, flows=[wait, letters], engine=engine):
+                assert (await reading, await hedging) == (["a", "b"], "done")
+
+    Simulation(1).run(main)
+
+
+def test_a_call_learns_why_no_node_answers_before_its_deadline() -> None:
+    async def main(sim: Simulation) -> None:
+        discovery = StaticDiscovery(["sim://n1"])
+        async with Router(discovery=discovery, system=sim.node("client")) as router:
+            with pytest.raises(NoHealthyEndpoint, match="tried sim://n1"):
+                async with asyncio.timeout(2.0):
+                    await router.call("wait", 0.0, timeout=2.0)
+
+    Simulation(1).run(main)
+
+
+@pytest.mark.parametrize("discovery", [None, DISCOVERY])
+def test_a_call_under_way_may_call_others_of_its_node_that_drains(
+    discovery: StaticDiscovery | None,
+) -> None:
+    @flow
+    async def outer() -> Any:
+        await asyncio.sleep(10.0)
+        return await call("wait", 1.0)
+
+    async def main(sim: Simulation) -> None:
+        system = sim.node("n1")
+        node = MeshNode(
+            "s",
+            system=system,
+            flows=[wait, outer],
+            engine=Engine(system=system),
+            discovery=discovery,
+        )
+        await node.start()
+        async with Router(discovery=DISCOVERY, system=sim.node("client")) as router:
+            calling = asyncio.ensure_future(router.call("outer"))
+            await asyncio.sleep(5.0)
+            assert await node.drain() == 0
+            assert await calling == "done"
+
+    Simulation(1).run(main)
+
+
+def test_a_node_looks_for_others_while_it_is_announced() -> None:
+    class Slow(StaticDiscovery):
+        async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
+            await asyncio.sleep(2.0)
+
+        async def watch(self) -> AsyncGenerator[Change, None]:
+            await asyncio.sleep(2.0)
+            yield Change()
+
+    async def main(sim: Simulation) -> None:
+        began, system = sim.time(), sim.node("n1")
+        async with MeshNode(
+            "s", system=system, engine=Engine(system=system), discovery=Slow(["sim://n1"])
+        ):
+            assert sim.time() - began < 3.0
 
     Simulation(1).run(main)

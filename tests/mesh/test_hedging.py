@@ -12,6 +12,8 @@ from holon_actors.mesh.balancing import Balancer
 from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.hedging import hedged
 from holon_actors.mesh.service_table import Service
+from holon_actors.runtime import RetryBudget
+from holon_actors.runtime.recovery import RetryLedger
 
 
 @dataclass
@@ -22,7 +24,7 @@ class Calls:
     gate: asyncio.Event = field(default_factory=asyncio.Event)
     begun: int = 0
 
-    def may_repeat(self) -> bool:
+    def may_repeat(self, _: Calling) -> bool:
         return True
 
     async def run(self, _: Calling) -> str:
@@ -41,7 +43,7 @@ async def test_the_error_of_the_other_call_is_no_news() -> None:
     loop = asyncio.get_running_loop()
     reported: list[Any] = []
     loop.set_exception_handler(lambda _, context: reported.append(context))
-    service = Service("f", "f", None, None, cast("Balancer", None))
+    service = Service("f", "f", None, None, cast("Balancer", None), RetryLedger(RetryBudget()))
     service.offers |= dict.fromkeys("ab", cast("Any", None))
     calling = Calling("f", service, None, None, None, None, 60.0, at_most_once=False)
     calls = Calls(SimpleNamespace(loop=loop))

@@ -8,7 +8,15 @@ import pytest
 from holon_transports.security import Curve
 
 from holon_actors import flow
-from holon_actors.mesh import MeshNode, NoHealthyEndpoint, Router, StaticDiscovery
+from holon_actors.mesh import (
+    MeshNode,
+    NodeAddress,
+    NoHealthyEndpoint,
+    PeerDiscovery,
+    Router,
+    StaticDiscovery,
+)
+from holon_actors.mesh.discovery.node_facts import facts_of, node_of
 from tests.actors.remote.test_keys import Site
 
 
@@ -42,6 +50,41 @@ async def test_replicas_may_share_a_key_and_are_called_by_its_name(
             assert [await router.call("double", n) for n in range(10)] == [*range(0, 20, 2)]
             (service,) = router.describe()
             assert {endpoint["address"] for endpoint in service["endpoints"]} == {*addresses}
+
+
+class Registry(StaticDiscovery):
+    """Tells of the nodes that have announced themselves."""
+
+    async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
+        facts = facts_of(node, service, instance)  # as a registry keeps it that has hosts and ports
+        found = node_of(node.url.partition("?")[0], facts)
+        assert found == node
+        self.nodes = (*self.nodes, found)
+
+
+async def test_nodes_with_keys_are_found_by_a_registry(tmp_path: Path, calculator: Site) -> None:
+    client = Site(tmp_path, "client", calculator)
+    calculator.learn(client)
+    registry = Registry([])
+    keys = security(calculator)
+    async with (
+        MeshNode("calculator", port=0, flows=[double], security=keys, discovery=registry),
+        Router(discovery=registry, security=security(client), name="client") as router,
+    ):
+        assert await router.call("double", 4, timeout=10.0) == 8
+
+
+async def test_nodes_with_keys_are_found_in_their_cluster(tmp_path: Path, calculator: Site) -> None:
+    client = Site(tmp_path, "client", calculator)
+    calculator.learn(client)
+    async with (
+        calculator.system("tcp://127.0.0.1:0") as there,
+        client.system("tcp://127.0.0.1:0") as here,
+        MeshNode("calculator", system=there, flows=[double], discovery=PeerDiscovery(there)),
+    ):
+        await here.cluster.join(f"tcp://{there.endpoint}?peer=calculator")
+        async with Router(discovery=PeerDiscovery(here), system=here) as router:
+            assert await router.call("double", 4, timeout=10.0) == 8
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from typing import Any
 
@@ -11,6 +11,7 @@ import pytest
 
 from holon_actors import ConfigError, FlowInputError, flow
 from holon_actors.mesh import MeshNode, Router, ServiceNotFound, StaticDiscovery
+from holon_actors.serving import StreamNeeded
 from tests.support.waiting import until
 
 ended: list[object] = []
@@ -58,6 +59,22 @@ async def test_wrong_input_does_not_travel() -> None:
             await router.call("add", {"x": 1, "z": 2})
 
 
+async def test_a_call_goes_to_a_node_whose_version_takes_its_input() -> None:
+    def scaled(x: int, factor: int = 1) -> int:
+        return factor * x
+
+    def moved(x: int, by: int = 0) -> int:
+        return x + by
+
+    async with (
+        MeshNode("old", port=0, flows={"work": scaled}) as old,
+        MeshNode("new", port=0, flows={"work": moved}) as new,
+        router_to(old, new, strategy="round-robin") as router,
+    ):
+        assert {await router.call("work", {"x": 2, "factor": 5}) for _ in range(4)} == {10}
+        assert {await router.call("work", {"x": 2, "by": 5}) for _ in range(4)} == {7}
+
+
 async def test_an_error_of_the_flow_keeps_its_type() -> None:
     async with MeshNode("calculator", port=0, flows=[fail]) as node, router_to(node) as router:
         with pytest.raises(LookupError, match="no such thing"):
@@ -85,6 +102,18 @@ async def first_slow(marker: str) -> str:
 async def test_a_stream_comes_whole_and_in_order() -> None:
     async with MeshNode("counter", port=0, flows=[count_to]) as node, router_to(node) as router:
         assert [item async for item in router.stream("count_to", 1_000)] == [*range(1_000)]
+
+
+async def test_a_call_of_a_generator_points_to_stream() -> None:
+    @flow
+    def letters(text: str) -> Iterator[str]:
+        yield from text
+
+    served = {"count": count_to, "letters": letters, "after": add | letters}
+    async with MeshNode("counter", port=0, flows=served) as node, router_to(node) as router:
+        for name in served:
+            with pytest.raises(StreamNeeded, match=rf"'{name}' is a generator: use stream"):
+                await router.call(name, [1, 2])
 
 
 async def test_a_closed_stream_ends_the_flow_on_its_node() -> None:

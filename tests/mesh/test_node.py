@@ -13,11 +13,12 @@ import pytest
 
 from holon_actors import Actor, ActorRef, ActorSystem, ConfigError, Engine, flow
 from holon_actors.actors.remote.error_codec import rebuild
-from holon_actors.mesh import MeshNode
+from holon_actors.mesh import MeshNode, StaticDiscovery
 from holon_actors.mesh import call as mesh_call
 from holon_actors.mesh.messages import CallFlow, CancelCall
 from holon_actors.serving import Answer, Call, Code
 from tests.serving.conformance import FLOWS, Conformance, Serving
+from tests.support.waiting import until
 
 
 @dataclass
@@ -36,6 +37,8 @@ class OverLinks:
             call.timeout,
             call.idempotency_key,
             call.trace.traceparent if call.trace else "",
+            call.trace.state if call.trace else "",
+            baggage=call.trace.baggage if call.trace else "",
         )
         try:
             answered = await self.actor.ask(message, timeout=30.0, sender=self.sender)
@@ -90,3 +93,57 @@ async def test_a_flow_calls_others_of_its_node_without_a_discovery_and_holds_no_
         assert await node.call("depth", 5, timeout=20.0) == 5
         with pytest.raises(ConfigError, match=r"has no flow 'elsewhere'.*discovery="):
             await node.call("wrong")
+
+
+async def test_flows_in_threads_call_others_and_hold_no_slot() -> None:
+    began, cancelled = asyncio.Event(), asyncio.Event()
+
+    @flow(isolation="thread")
+    def depth(left: int) -> int:
+        return 0 if left == 0 else 1 + asyncio.run(mesh_call("depth", left - 1))
+
+    @flow(isolation="thread")
+    def wait() -> None:
+        asyncio.run(mesh_call("hold"))
+
+    @flow
+    async def hold() -> None:
+        began.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.set()
+
+    async with (
+        Engine(max_concurrency=1) as engine,
+        MeshNode("s", port=0, flows=[depth, wait, hold], engine=engine) as node,
+        MeshNode("t", port=0, discovery=StaticDiscovery([node.endpoint])) as other,
+    ):
+        for way_in in (node, other):
+            assert await way_in.call("depth", 3, timeout=20.0) == 3
+            calling = asyncio.ensure_future(way_in.call("wait"))
+            await began.wait()
+            calling.cancel()
+            await cancelled.wait()
+            await until(lambda: not engine.stats().leases)
+            began.clear()
+            cancelled.clear()
+
+
+async def test_a_node_that_passes_a_call_on_in_vain_names_its_own_flows_too() -> None:
+    @flow
+    def price(item: str) -> float:
+        return 1.0
+
+    async with (
+        MeshNode("prices", port=0, flows=[price]) as other,
+        MeshNode("shop", port=0, discovery=StaticDiscovery([other.endpoint])) as node,
+    ):
+        await node.register("order", price, version="1")
+        assert (await node.route(Call(flow="price", input="tea"))).value == 1.0
+        unknown = await node.route(Call(flow="order", version="2"))
+        assert unknown.code is Code.NOT_FOUND
+        assert str(unknown.error) == (
+            "service 'order': flow 'order' has no version '2' here; there is '1'; elsewhere,"
+            " none of 1 nodes has it; there is price"
+        )

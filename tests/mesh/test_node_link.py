@@ -8,9 +8,18 @@ from dataclasses import replace
 
 import pytest
 
-from holon_actors import ActorSystem, DeadLetter, flow
-from holon_actors.mesh import Change, MeshNode, NodeAddress, Router, StaticDiscovery
+from holon_actors import ActorSystem, DeadLetter, Engine, flow
+from holon_actors.mesh import (
+    Change,
+    MeshNode,
+    NodeAddress,
+    NoHealthyEndpoint,
+    Router,
+    ServiceNotFound,
+    StaticDiscovery,
+)
 from holon_actors.mesh.node_link import NodeLink
+from holon_actors.testing import Simulation
 from tests.support.waiting import until
 
 
@@ -29,6 +38,11 @@ class Told(StaticDiscovery):
 
 @flow
 def double(number: int) -> int:
+    return 2 * number
+
+
+@flow
+async def twice(number: int) -> int:
     return 2 * number
 
 
@@ -55,15 +69,42 @@ async def test_rule_29_calls_at_a_node_that_is_removed_finish() -> None:
         await gate.wait()
         return "done"
 
-    async with MeshNode("calculator", port=0, flows={"wait": wait}) as node:
-        discovery = Told(NodeAddress(node.endpoint))
+    async with (
+        MeshNode("calculator", port=0, flows={"wait": wait}) as node,
+        MeshNode("other", port=0) as other,
+    ):
+        discovery = Told(NodeAddress(node.endpoint), NodeAddress(other.endpoint))
         async with Router(discovery=discovery) as router:
             calling = asyncio.get_running_loop().create_task(router.call("wait"))
             await began.wait()
             discovery.changes.put_nowait(Change(removed=(node.endpoint,)))
-            await until(lambda: not router._table.nodes)
+            await until(lambda: {*router._table.nodes} == {other.instance})
             gate.set()
             assert await calling == "done"
+
+
+def test_rule_29_a_registry_that_loses_its_data_takes_no_service_away() -> None:
+    names = [f"n{number}" for number in range(5)]
+    addresses = [NodeAddress(f"sim://{name}") for name in names]
+
+    async def main(sim: Simulation) -> None:
+        for name in names:
+            system = sim.node(name)
+            engine = Engine(system=system)
+            await MeshNode("s", system=system, instance=name, flows=[twice], engine=engine).start()
+        discovery = Told(*addresses)
+        async with Router(discovery=discovery, system=sim.node("client")) as router:
+            known = router._table.nodes
+            for address in addresses:
+                discovery.changes.put_nowait(Change(removed=(address.url,)))
+            await asyncio.sleep(5.0)
+            assert len(known) == 3
+            assert await router.call("twice", 2) == 4
+            discovery.changes.put_nowait(Change(tuple(addresses[:3])))
+            await asyncio.sleep(10.0)
+            assert {*known} == {*names[:3]}  # the others were missing for long enough
+
+    Simulation(1).run(main)
 
 
 async def test_a_system_without_a_node_gets_one_message_until_it_has_one(
@@ -129,6 +170,35 @@ async def test_a_node_that_was_refused_is_used_once_the_other_has_left(
             await first.stop()
             await until(lambda: "second" in router._table.flows)
             assert await router.call("second", 1) == 2
+
+
+async def test_a_call_waits_for_the_first_answer_of_a_discovery() -> None:
+    discovery = Told()
+    discovery.changes.get_nowait()
+    async with MeshNode("s", port=0, flows=[double]) as node:
+        router = Router(discovery=discovery)
+        starting = asyncio.ensure_future(router.start())
+        await until(lambda: router._caller.actor is not None)
+        with pytest.raises(NoHealthyEndpoint, match="discovery has not answered yet"):
+            await router.call("double", 1, timeout=0.01)
+        calling = asyncio.ensure_future(router.call("double", 1))
+        discovery.changes.put_nowait(Change((NodeAddress(node.endpoint),)))
+        assert await calling == 2
+        await starting
+        await router.stop()
+
+
+async def test_who_calls_a_node_that_was_refused_learns_why() -> None:
+    async with (
+        MeshNode("s", port=0, instance="same", flows={"first": double}) as first,
+        MeshNode("s", port=0, instance="same", flows={"second": double}) as second,
+        Router(discovery=StaticDiscovery([first.endpoint, second.endpoint])) as router,
+    ):
+        unknown = {"first", "second"}.difference(router._table.flows).pop()
+        with pytest.raises(ServiceNotFound, match="has the same instance name 'same'") as refused:
+            await router.call(unknown, 1)
+        (tried,) = refused.value.endpoints
+        assert tried == (first if unknown == "first" else second).endpoint
 
 
 async def test_a_node_learns_that_its_caller_is_gone() -> None:

@@ -149,7 +149,7 @@ async def test_a_router_can_be_called_from_other_threads(node: MeshNode) -> None
         assert thread != threading.get_ident()
 
         async def read() -> None:
-            router.stream("count_to", 3)
+            await anext(router.stream("count_to", 3))
 
         with pytest.raises(WrongThread):
             await asyncio.to_thread(lambda: asyncio.run(read()))
@@ -196,5 +196,14 @@ async def test_arguments_that_make_no_sense_are_named(node: MeshNode) -> None:
             await router.call("echo", hash_key=5)  # type: ignore[arg-type]
         with pytest.raises(ConfigError, match="timeout='5s'"):
             await router.call("echo", timeout="5s")  # type: ignore[arg-type]
-        with pytest.raises(ServiceNotFound, match=r"no version '2'; there is None"):
+        for key in (5, ""):
+            with pytest.raises(ConfigError, match=f"idempotency_key={key!r}"):
+                await router.call("echo", idempotency_key=key)  # type: ignore[arg-type]
+        with pytest.raises(ConfigError, match="version=2"):
+            await router.call("echo", version=2)  # type: ignore[arg-type]
+        with pytest.raises(ConfigError, match="service=None"):
+            await router.call(None)  # type: ignore[arg-type]
+        with pytest.raises(ServiceNotFound, match=r"no version '2'; there is one without a ver"):
             await router.call("echo", version="2")
+    with pytest.raises(ConfigError, match="a discovery, such as StaticDiscovery"):
+        Router(discovery=[node.endpoint])  # type: ignore[arg-type]

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import random
+import sys
+from types import FrameType
 
 import pytest
 
@@ -56,8 +58,8 @@ def test_input_is_refused_only_if_it_fits_no_version() -> None:
     known(nodes, "new", taking("x", "z", version="2"))
     service = nodes.service("f", None, 0.0)
     assert service is not None
-    service.check_input({"x": 1, "y": 2})
-    service.check_input({"x": 1, "z": 2})
+    assert service.check_input({"x": 1, "y": 2}) == ["new"]
+    assert service.check_input({"x": 1, "z": 2}) == ["old"]
     with pytest.raises(FlowInputError, match="'f'"):
         service.check_input({"x": 1, "other": 2})
     first = nodes.service("f", "1", 0.0)
@@ -71,7 +73,7 @@ def test_parameters_of_a_later_version_are_left_to_the_node() -> None:
     known(nodes, "a", Offer("f", parameters=["something", "else"]))
     service = nodes.service("f", None, 0.0)
     assert service is not None
-    service.check_input({"any": "thing"})
+    assert service.check_input({"any": "thing"}) == []
 
 
 def test_nodes_that_have_come_and_gone_leave_nothing_behind() -> None:
@@ -84,3 +86,32 @@ def test_nodes_that_have_come_and_gone_leave_nothing_behind() -> None:
         nodes.drop(node, 0.0)
     left = [value for value in vars(nodes).values() if isinstance(value, dict) and value]
     assert left == []
+
+
+def _steps_of_a_change(services: int) -> int:
+    """Return how many functions are called as one of 20 nodes offers one flow more."""
+    nodes = table()
+    names = [f"f{number}" for number in range(services)]
+    first, *_ = [known(nodes, f"n{number}", *map(Offer, names)) for number in range(20)]
+    known(nodes, "other", Offer("more"))
+    for name in (*names, "more"):
+        assert nodes.service(name, None, 0.0) is not None
+    steps = 0
+
+    def count(_: FrameType, event: str, __: object) -> None:
+        nonlocal steps
+        steps += event == "call"
+
+    sys.setprofile(count)
+    try:
+        nodes.apply(first, Offers("s", "n0", True, (Offer("more"),)), 1.0)
+    finally:
+        sys.setprofile(None)
+    service = nodes.service("more", None, 1.0)
+    assert service is not None
+    assert set(service.offers) == {"n0", "other"}
+    return steps
+
+
+def test_a_change_of_one_node_costs_the_same_however_many_services_there_are() -> None:
+    assert _steps_of_a_change(1) == _steps_of_a_change(200) > 0

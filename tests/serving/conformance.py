@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any, Protocol
 
 import pytest
@@ -20,7 +21,7 @@ from holon_actors.runtime.trace_context import TraceContext, current_trace
 from holon_actors.serving import Answer, Call, Code
 from tests.support.waiting import until
 
-__all__ = ["FLOWS", "Conformance", "Serving", "WayIn", "began"]
+__all__ = ["FLOWS", "Conformance", "FlowConformance", "Serving", "WayIn", "began"]
 
 ran: Counter[str] = Counter()
 gates: dict[str, asyncio.Event] = {}
@@ -51,14 +52,26 @@ def fail(text: str) -> None:
 
 
 @flow
+async def cancel_itself() -> None:
+    raise asyncio.CancelledError
+
+
+@flow
 async def surroundings() -> dict[str, Any]:
     trace = current_trace.get()
     assert trace is not None
     left = time_remaining(asyncio.get_running_loop().time())
-    return {"trace": trace.trace_id, "span": trace.span_id, "left": left, **current_context()}
+    found = {"trace": trace.trace_id, "span": trace.span_id, "left": left}
+    return {**found, "state": trace.state, "baggage": trace.baggage, **current_context()}
 
 
-FLOWS = {"add": add, "wait": wait_for, "fail": fail, "surroundings": surroundings}
+FLOWS = {
+    "add": add,
+    "wait": wait_for,
+    "fail": fail,
+    "cancel": cancel_itself,
+    "surroundings": surroundings,
+}
 
 
 class WayIn(Protocol):
@@ -77,8 +90,8 @@ async def began(gate: str) -> None:
     await until(lambda: ran[gate])
 
 
-class Conformance:
-    """Inherited by the tests of each way in."""
+class FlowConformance:
+    """What holds for calls and for messages of a broker."""
 
     @pytest.fixture(autouse=True)
     def _closed_gates(self) -> None:
@@ -90,14 +103,6 @@ class Conformance:
         assert await way.call(Call(flow="add", input={"x": 5, "y": 3})) == Answer(Code.OK, 8)
         assert await way.call(Call(flow="add", input=[5])) == Answer(Code.OK, 6)
 
-    async def test_an_unknown_flow_is_named_with_those_that_are_there(
-        self, serving: Serving
-    ) -> None:
-        answer = await (await serving()).call(Call(flow="ad", input=1))
-        assert answer.code is Code.NOT_FOUND
-        assert "'ad'" in str(answer.error)
-        assert "add" in str(answer.error)
-
     async def test_wrong_input_is_refused_with_flow_and_parameter(self, serving: Serving) -> None:
         answer = await (await serving()).call(Call(flow="add", input={"x": "five"}))
         assert answer.code is Code.INVALID_INPUT
@@ -107,6 +112,13 @@ class Conformance:
         answer = await (await serving()).call(Call(flow="fail", input="secret"))
         assert answer.code is Code.FAILED
 
+    async def test_a_flow_that_cancels_itself_has_failed_and_was_not_ended_by_its_server(
+        self, serving: Serving
+    ) -> None:
+        answer = await (await serving()).call(Call(flow="cancel"))
+        assert answer.code is Code.FAILED
+        assert "CancelledError" in str(answer.error)
+
     async def test_a_call_ends_with_its_deadline_and_frees_its_slot(self, serving: Serving) -> None:
         way = await serving(max_concurrency=1)
         answer = await way.call(Call(flow="wait", input="deadline", timeout=0.05))
@@ -115,7 +127,51 @@ class Conformance:
 
     async def test_a_flow_knows_the_time_that_its_caller_waits(self, serving: Serving) -> None:
         answer = await (await serving()).call(Call(flow="surroundings", timeout=20.0))
-        assert 0 < answer.value["left"] <= 20
+        assert 0 < answer.value["left"] < 20.1  # some protocols round it
+
+    async def test_calls_with_one_key_run_once(self, serving: Serving) -> None:
+        way = await serving()
+        call = Call(flow="add", input=[1, 2], idempotency_key="once")
+        assert [(await way.call(call)).value for _ in range(3)] == [3, 3, 3]
+        assert ran["add"] == 1
+        other = await way.call(Call(flow="add", input=[1, 3], idempotency_key="once"))
+        assert other.code is Code.KEY_REUSED
+
+    async def test_a_key_whose_call_was_given_up_has_an_unknown_outcome(
+        self, serving: Serving
+    ) -> None:
+        way = await serving()
+        call = Call(flow="wait", input="lost", timeout=0.05)
+        while not ran[call.input]:  # on a busy machine the time may be over before the flow begins
+            name = f"{call.input}!"
+            call = replace(call, input=name, idempotency_key=name, timeout=2 * (call.timeout or 0))
+            assert (await way.call(call)).code is Code.TIMED_OUT
+        patient = replace(call, timeout=None)
+        while (code := (await way.call(patient)).code) is Code.KEY_IN_USE:
+            pass  # the caller has given up a moment before the server
+        assert code is Code.OUTCOME_UNKNOWN
+        assert ran[call.input] == 1
+
+    async def test_a_flow_runs_in_a_part_of_the_callers_trace(self, serving: Serving) -> None:
+        way = await serving()
+        above = TraceContext("1" * 32, "2" * 16, state="vendor=1", baggage="tenant=7,plan=free")
+        answer = await way.call(Call(flow="surroundings", trace=above))
+        assert answer.value["trace"] == above.trace_id
+        assert answer.value["span"] != above.span_id
+        assert (answer.value["state"], answer.value["baggage"]) == (above.state, above.baggage)
+        assert (await way.call(Call(flow="surroundings"))).value["trace"] != above.trace_id
+
+
+class Conformance(FlowConformance):
+    """Inherited by the tests of each way in that answers calls."""
+
+    async def test_an_unknown_flow_is_named_with_those_that_are_there(
+        self, serving: Serving
+    ) -> None:
+        answer = await (await serving()).call(Call(flow="ad", input=1))
+        assert answer.code is Code.NOT_FOUND
+        assert "'ad'" in str(answer.error)
+        assert "add" in str(answer.error)
 
     async def test_a_caller_that_gives_up_ends_the_flow(self, serving: Serving) -> None:
         way = await serving()
@@ -154,14 +210,6 @@ class Conformance:
         assert await draining == 0
         assert await under_way == Answer(Code.OK, "drain")
 
-    async def test_calls_with_one_key_run_once(self, serving: Serving) -> None:
-        way = await serving()
-        call = Call(flow="add", input=[1, 2], idempotency_key="once")
-        assert [(await way.call(call)).value for _ in range(3)] == [3, 3, 3]
-        assert ran["add"] == 1
-        other = await way.call(Call(flow="add", input=[1, 3], idempotency_key="once"))
-        assert other.code is Code.KEY_REUSED
-
     async def test_a_key_under_way_is_told_to_wait(self, serving: Serving) -> None:
         way = await serving()
         call = Call(flow="wait", input="key", idempotency_key="slow")
@@ -173,20 +221,3 @@ class Conformance:
         gates["key"].set()
         assert (await first).value == (await way.call(call)).value == "key"
         assert ran["key"] == 1
-
-    async def test_a_key_whose_call_was_given_up_has_an_unknown_outcome(
-        self, serving: Serving
-    ) -> None:
-        way = await serving()
-        call = Call(flow="wait", input="lost", idempotency_key="lost", timeout=0.05)
-        assert (await way.call(call)).code is Code.TIMED_OUT
-        assert (await way.call(call)).code is Code.OUTCOME_UNKNOWN
-        assert ran["lost"] == 1
-
-    async def test_a_flow_runs_in_a_part_of_the_callers_trace(self, serving: Serving) -> None:
-        way = await serving()
-        above = TraceContext("1" * 32, "2" * 16)
-        answer = await way.call(Call(flow="surroundings", trace=above))
-        assert answer.value["trace"] == above.trace_id
-        assert answer.value["span"] != above.span_id
-        assert (await way.call(Call(flow="surroundings"))).value["trace"] != above.trace_id

@@ -57,3 +57,17 @@ async def test_a_full_store_drops_old_answers_before_running_calls() -> None:
     assert await store.begin("running", "f", 10.0, again=False) == Record("f", "running")
     assert await store.begin("new", "f", 10.0, again=False) == Record("f", "done")
     assert await store.begin("old", "f", 10.0, again=False) is None
+
+
+async def test_large_answers_do_not_fill_the_memory() -> None:
+    store = MemoryStore(Clock(), max_bytes=10)
+    for key in ("old", "new"):
+        await store.begin(key, "f", 10.0, again=False)
+        await store.finish(key, b"123456", 60.0)
+    assert await store.begin("new", "f", 10.0, again=False) == Record("f", "done", b"123456")
+    assert await store.begin("old", "f", 10.0, again=False) is None
+    await store.finish("old", b"longer than all", 60.0)
+    assert await store.begin("old", "f", 10.0, again=False) == Record(
+        "f", "done", b"longer than all"
+    )
+    assert await store.begin("new", "f", 10.0, again=False) is None

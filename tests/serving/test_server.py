@@ -7,9 +7,11 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
+from pydantic import AfterValidator
+from pydantic_core import core_schema
 
 from holon_actors import ConfigError, Engine, flow, flows
 from holon_actors.serving import (
@@ -23,6 +25,7 @@ from holon_actors.serving import (
     NameNeeded,
 )
 from tests.serving.conformance import FLOWS, Conformance, Serving, add, began
+from tests.support.waiting import until
 
 
 @dataclass
@@ -74,6 +77,27 @@ class TestFlowServer(Conformance):
         assert (await under_way).code is Code.CANCELLED
 
 
+async def test_calls_with_a_higher_priority_begin_first() -> None:
+    order, gate = list[str](), asyncio.Event()
+
+    @flow
+    async def note(name: str) -> None:
+        order.append(name)
+        await gate.wait()
+
+    async with Engine(max_concurrency=1) as engine:
+        clock = asyncio.get_running_loop().time
+        server = FlowServer(Catalog(note), engine, clock=clock, rng=random.Random(1))
+        calls = [
+            asyncio.ensure_future(server.answer(Call(flow="note", input=each, priority=each)))
+            for each in ("normal", "low", "high")
+        ]
+        await until(lambda: order)
+        gate.set()
+        await asyncio.gather(*calls)
+    assert order == ["high", "normal", "low"]
+
+
 def test_flows_go_by_their_own_names() -> None:
     catalog = Catalog([add, flow(len, name="length")])
     assert catalog.names == ["add", "length"]
@@ -94,7 +118,7 @@ def test_versions_match_exactly_and_none_takes_the_last() -> None:
     catalog.add("add", add, version="2")
     assert catalog.find("add", "1").version == "1"
     assert catalog.find("add").version == "2"
-    with pytest.raises(FlowNotServed, match="no flow 'add' version '3'"):
+    with pytest.raises(FlowNotServed, match=r"'add' has no version '3' here; there is '1', '2'"):
         catalog.find("add", "3")
     with pytest.raises(ConfigError, match="served already"):
         catalog.add("add", add, version="2")
@@ -102,3 +126,54 @@ def test_versions_match_exactly_and_none_takes_the_last() -> None:
     assert catalog.find("add").version == "1"
     catalog.remove("add")
     assert not len(catalog)
+
+
+@pytest.mark.parametrize(
+    ("name", "facts"),
+    [("", {}), (3, {}), ("add", {"version": 3}), ("add", {"tags": "ab"}), ("add", {"tags": [1]})],
+)
+def test_what_routers_could_not_be_told_is_refused(name: Any, facts: dict[str, Any]) -> None:
+    catalog = Catalog()
+    with pytest.raises(ConfigError, match="expected"):
+        catalog.add(name, add, **facts)
+    assert not len(catalog)
+
+
+def test_one_flow_needs_no_list() -> None:
+    assert Catalog(add).names == ["add"]
+
+
+async def test_the_first_call_finds_the_checks_of_the_input_made() -> None:
+    made: list[object] = []
+
+    class Money:
+        @classmethod
+        def __get_pydantic_core_schema__(cls, source: object, handler: object) -> Any:
+            made.append(source)
+            return core_schema.any_schema()
+
+    def pay(amount: Money) -> None: ...
+
+    pay.__annotations__["amount"] = Money
+    async with Engine() as engine:
+        FlowServer(Catalog([pay]), engine, clock=lambda: 0.0, rng=random.Random(1))
+        assert made == [Money]
+
+
+def break_down(value: object) -> int:
+    raise KeyError(value)
+
+
+@flow
+def checked(x: Annotated[int, AfterValidator(break_down)]) -> int:
+    return x
+
+
+async def test_a_validator_that_breaks_is_a_failure_and_holds_up_no_drain() -> None:
+    async with Engine() as engine:
+        clock = asyncio.get_running_loop().time
+        server = FlowServer(Catalog([checked]), engine, clock=clock, rng=random.Random(1))
+        answers: list[Answer] = []
+        assert server.begin(Call(flow="checked", input=1), answers.append) is None
+        assert [answer.code for answer in answers] == [Code.FAILED]
+        assert await server.drain(1.0) == 0

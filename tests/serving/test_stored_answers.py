@@ -10,8 +10,16 @@ from typing import Any
 import pytest
 
 from holon_actors import Engine, flow
-from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, MemoryStore, Record
-from tests.support.waiting import until
+from holon_actors.serving import (
+    Answer,
+    Call,
+    Catalog,
+    Code,
+    FlowServer,
+    MemoryStore,
+    Record,
+    StoreUnavailable,
+)
 
 ran: list[str] = []
 
@@ -84,9 +92,23 @@ async def test_an_error_keeps_its_type_for_the_next_with_the_key(server: FlowSer
     assert ran == ["fail"]
 
 
+async def test_a_caller_waits_no_longer_for_a_store_than_it_wants_to(
+    server: FlowServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def never(*_: Any, **__: Any) -> None:
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Unreliable, "begin", never)
+    call = Call(flow="echo", input="echo", idempotency_key="echo", timeout=0.01)
+    answer = await server.answer(call)
+    assert answer.code is Code.OVERLOADED
+    assert isinstance(answer.error, StoreUnavailable)
+    assert not ran
+
+
 @pytest.mark.parametrize(
     ("broken", "codes", "runs"),
-    [("begin", (Code.FAILED, Code.FAILED), 0), ("finish", (Code.OK, Code.KEY_IN_USE), 1)],
+    [("begin", (Code.OVERLOADED, Code.OVERLOADED), 0), ("finish", (Code.OK, Code.KEY_IN_USE), 1)],
 )
 async def test_a_store_that_fails_is_an_answer_and_runs_nothing_twice(
     server: FlowServer, monkeypatch: pytest.MonkeyPatch, broken: str, codes: Any, runs: int
@@ -94,26 +116,3 @@ async def test_a_store_that_fails_is_an_answer_and_runs_nothing_twice(
     monkeypatch.setattr(Unreliable, "broken", frozenset([broken]))
     assert tuple(answer.code for answer in await twice(server, "echo")) == codes
     assert len(ran) == runs
-
-
-async def test_work_whose_time_is_over_is_dropped_without_running() -> None:
-    ran.clear()
-    gate = asyncio.Event()
-
-    @flow
-    async def hold(_: Any) -> None:
-        ran.append("hold")
-        await gate.wait()
-
-    loop = asyncio.get_running_loop()
-    async with Engine(max_concurrency=1) as engine:
-        flows = Catalog([hold, echo])
-        server = FlowServer(flows, engine, clock=loop.time, rng=random.Random(1))
-        holding = loop.create_task(server.answer(Call(flow="hold")))
-        await until(lambda: ran)
-        waiting = await server.answer(Call(flow="echo", input="queued", timeout=0.01))
-        gate.set()
-        await holding
-        late = await server.answer(Call(flow="echo", input="late", timeout=0.0))
-        assert (waiting.code, late.code) == (Code.TIMED_OUT, Code.TIMED_OUT)
-    assert ran == ["hold"]

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
-from math import ceil
+from math import ceil, inf
 
 from holon_actors.mesh.balancing.breaker import BreakerState
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
@@ -30,18 +30,23 @@ from holon_actors.random_source import UniformSource
 __all__ = ["Balancer", "EndpointView", "Pick"]
 
 _REDRAWS_MAX = 4
+_WEIGHT = 0.1  # of the last call in the usual latency
 
 
 class Pick:
     """An endpoint that was chosen for one call. `Balancer.report` has to be told how it ended."""
 
-    __slots__ = ("endpoint", "is_probe", "member", "sent_at")
+    __slots__ = ("is_probe", "member", "sent_at")
 
     def __init__(self, member: Member, sent_at: float, is_probe: bool) -> None:
         self.member = member
-        self.endpoint = member.endpoint
         self.sent_at = sent_at
         self.is_probe = is_probe
+
+    @property
+    def endpoint(self) -> Endpoint:
+        """Where the call goes."""
+        return self.member.endpoint
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +62,16 @@ class EndpointView:
 class Balancer:
     """Balances the calls of one caller to one service.
 
-    Invariant: a member is in its pool's list of usable ones just when its breaker is closed.
+    Invariants: a pool lists a member as usable exactly while the member's breaker is closed.
+    `_pool` is the first pool with enough usable members.
     """
+
+    # A router may have thousands of balancers. What a choice takes is mostly the time in which the
+    # memory brings what it looks at, so that is little.
+    __slots__ = (
+        *("_all", "_began", "_choose", "_compare_at", "_due", "_due_at", "_members", "_numbers"),
+        *("_pool", "_pools", "_resting", "_rings", "_rng", "_settings", "_usual_s"),
+    )
 
     def __init__(
         self,
@@ -72,11 +85,15 @@ class Balancer:
         self._choose = STRATEGIES[strategy]()
         self._rng = rng
         self._members: dict[str, Member] = {}
+        self._all: list[Member] | None = None  # the same as a list, once one is drawn from it
         self._pools: list[Pool] = []
+        self._pool: Pool | None = None  # None: no pool has enough usable members
         self._rings: dict[Pool, HashRing] = {}  # of pools that a key was looked up in
         self._resting: list[tuple[float, int, Member]] = []  # a heap by the end of the rest
         self._due: deque[Member] = deque()  # one call each may find out whether they are back
+        self._due_at = inf  # when the first rest ends; -inf while there are due members
         self._numbers = count()
+        self._usual_s = 0.0  # that calls take which succeed
         self._began: float | None = None
         self._compare_at = 0.0
 
@@ -98,6 +115,7 @@ class Balancer:
             if known is None or known.endpoint != endpoint:
                 self._remove(endpoint.instance)
                 self._add(endpoint, now, new=new)
+        self._choose_pool()
 
     def lose(self, instance: str, now: float) -> None:
         """Let an endpoint rest whose link is down."""
@@ -117,6 +135,7 @@ class Balancer:
         pool = self._pool_of(endpoint)
         member = Member(endpoint, pool, self._settings, now, new=new)
         self._members[endpoint.instance] = member
+        self._all = None
         pool.size += 1
         pool.use(member)
         if pool in self._rings:
@@ -126,6 +145,8 @@ class Balancer:
         member = self._members.pop(instance, None)
         if member is None:
             return
+        self._all = None
+        member.removed = True
         pool = member.pool
         pool.leave_out(member)
         pool.size -= 1
@@ -156,28 +177,53 @@ class Balancer:
         tried: Collection[str] = (),
         may_probe: bool = True,
     ) -> Pick | None:
-        """Choose an endpoint, or return None if there is none.
+        """Choose an endpoint, or return None if no endpoint is known.
 
-        `tried` has the instances that this call has been to: another one is preferred. Without
-        `may_probe` no endpoint is chosen that may still be broken, if there are others: for calls
-        that must not be lost.
+        `tried` has the instances that have had this call already; others are preferred. A call that
+        must not be lost has `may_probe=False`, and is not sent to find out whether a broken
+        endpoint is back. Use `pick_check` for such calls.
         """
-        if self._resting and self._resting[0][0] <= now:
+        if now >= self._due_at:
             self._wake(now)
-        if self._due and may_probe and (probe := self.pick_probe(now, tried)) is not None:
-            return probe
-        member = self._chosen(now, hash_key, tried)
-        return None if member is None else self._picked(member, now, is_probe=False)
+            due = self._next_due(tried, may_probe=may_probe)
+            if due is not None:
+                due.breaker.begin_probe()
+                return self._picked(due, now, is_probe=True)
+        pool = self._pool
+        if pool is None:
+            member = self._any(tried)
+            if member is None:
+                return None
+        elif hash_key is not None:
+            member = self._owner(pool, hash_key, tried)
+        elif tried:
+            member = self._untried(pool, now, tried)
+        else:
+            member = self._choose(pool, now, self._rng)
+        return self._picked(member, now, is_probe=False)
 
-    def pick_probe(self, now: float, tried: Collection[str] = ()) -> Pick | None:
-        """Return an endpoint whose rest is over, if there is one: the next call finds out whether
-        it is back. Where no call may be lost, that is a question for its health.
+    def pick_check(self, now: float) -> Pick | None:
+        """Return an endpoint whose rest is over, or None. Ask the endpoint for its health, and pass
+        the answer to `report_health`: then a call that must not be lost may go there.
         """
-        member = self._next_probe(tried)
-        if member is None:
-            return None
-        member.breaker.begin_probe()
-        return self._picked(member, now, is_probe=True)
+        self._wake(now)
+        for _ in range(len(self._due)):
+            member = self._next_due((), may_probe=True)
+            if member is not None and not member.breaker.is_alive:
+                member.breaker.begin_probe()
+                return self._picked(member, now, is_probe=True)
+            if member is not None:
+                self._put_due(member)
+        return None
+
+    def report_health(self, pick: Pick, now: float, *, is_alive: bool) -> None:
+        """Take in the answer to a question for an endpoint's health. If the endpoint is well, one
+        call may go there. The rest ends with the success of that call, as an endpoint that cannot
+        work may still answer such questions.
+        """
+        if is_alive:
+            pick.member.breaker.is_alive = True
+        self.report(pick, Outcome.IGNORED if is_alive else Outcome.FAILED, now)
 
     def report(
         self,
@@ -194,8 +240,8 @@ class Balancer:
         """
         member = pick.member
         member.in_flight -= 1
-        if self._members.get(pick.endpoint.instance) is not member:
-            return  # it was removed meanwhile
+        if member.removed:
+            return
         member.pool.in_flight -= 1
         if outcome is not Outcome.IGNORED:
             took_s = now - pick.sent_at if latency_s is None else latency_s
@@ -220,26 +266,35 @@ class Balancer:
 
     def _learn(self, member: Member, outcome: Outcome, latency_s: float, now: float) -> None:
         member.calls += 1
-        if outcome is not Outcome.SUCCEEDED:
+        if outcome is Outcome.SUCCEEDED:
+            self._usual_s += _WEIGHT * (latency_s - self._usual_s) if self._usual_s else latency_s
+        else:
             # An endpoint that fails at once would look like the fastest.
-            latency_s = max(latency_s, self._settings.refusal_cost)
+            erred = outcome is Outcome.ERRED
+            latency_s = max(latency_s, self._usual_s if erred else self._settings.refusal_cost)
             member.failed += outcome is not Outcome.REFUSED
-        member.latency.observe(latency_s, now)
+        member.slowness = member.latency.observe(latency_s, now)
 
     def _follow(self, member: Member, changed: bool) -> None:
         """Do what the breaker's new state asks for."""
         state = member.breaker.state
         if state == "closed":
             if changed:
-                member.latency.forget()  # what failed calls counted as
+                member.forget_latency()  # what failed calls counted as
             member.pool.use(member)
         elif changed:
             member.pool.leave_out(member)
             if state == "due":
-                self._due.append(member)
+                self._put_due(member)
             elif state == "open":
                 until = member.breaker.until
                 heappush(self._resting, (until, next(self._numbers), member))
+                self._due_at = min(self._due_at, until)
+        self._choose_pool()
+
+    def _put_due(self, member: Member) -> None:
+        self._due.append(member)
+        self._due_at = -inf
 
     def _wake(self, now: float) -> None:
         while self._resting and self._resting[0][0] <= now:
@@ -247,46 +302,51 @@ class Balancer:
             breaker = member.breaker
             if breaker.state == "open" and breaker.until == until:
                 breaker.wake()
-                self._due.append(member)
+                self._put_due(member)
 
-    def _next_probe(self, tried: Collection[str]) -> Member | None:
+    def _next_due(self, tried: Collection[str], *, may_probe: bool) -> Member | None:
+        """Take a member from those that a single call may go to."""
+        member: Member | None = None
         for _ in range(len(self._due)):
             member = self._due.popleft()
-            if member.breaker.state != "due":
+            if member.removed or member.breaker.state != "due":
                 continue  # it has come back by itself
-            instance = member.endpoint.instance
-            if self._members.get(instance) is member:
-                if instance not in tried:
-                    return member
-                self._due.append(member)
-        return None
+            if member.endpoint.instance not in tried and (may_probe or member.breaker.is_alive):
+                break
+            self._due.append(member)
+        else:
+            member = None
+        if not self._due:
+            self._due_at = self._resting[0][0] if self._resting else inf
+        return member
 
-    def _chosen(self, now: float, hash_key: str | None, tried: Collection[str]) -> Member | None:
+    def _choose_pool(self) -> None:
+        """Find the pool that gets the calls. To be called after each change of members."""
         for pool in self._pools:
             usable = len(pool.usable)
             if usable and usable >= pool.size * self._settings.panic_share:
-                break
-        else:
-            return self._any(tried)
-        if hash_key is not None:
-            return self._owner(pool, hash_key, tried)
-        member = self._choose(pool, now, self._rng)
-        if tried:
-            for _ in range(_REDRAWS_MAX):
-                if member.endpoint.instance not in tried:
-                    break
-                member = self._choose(pool, now, self._rng)
-            else:
-                others = (each for each in pool.usable if each.endpoint.instance not in tried)
-                return next(others, member)
-        return member
+                self._pool = pool
+                return
+        self._pool = None
+
+    def _untried(self, pool: Pool, now: float, tried: Collection[str]) -> Member:
+        """Return a member that a call has not been to, if there is one."""
+        for _ in range(1 + _REDRAWS_MAX):
+            member = self._choose(pool, now, self._rng)
+            if member.endpoint.instance not in tried:
+                return member
+        others = (each for each in pool.usable if each.endpoint.instance not in tried)
+        return next(others, member)
 
     def _any(self, tried: Collection[str]) -> Member | None:
         """Return the less loaded of two endpoints, healthy or not."""
-        members = [each for each in self._members.values() if each.endpoint.instance not in tried]
-        members = members or list(self._members.values())
+        if self._all is None:
+            self._all = list(self._members.values())
+        members = self._all
         if not members:
             return None
+        if tried:
+            members = [each for each in members if each.endpoint.instance not in tried] or members
         first, second = (members[int(self._rng.random() * len(members))] for _ in range(2))
         return second if second.in_flight < first.in_flight else first
 
@@ -318,12 +378,13 @@ class Balancer:
         settings = self._settings
         self._compare_at = now + settings.eject_interval
         members = self._members.values()
+        # An endpoint that has come back a moment ago has had no healthy interval yet.
+        judged = [member for member in members if member.calls >= settings.eject_calls_min]
         outliers = find_outliers(members, settings)
-        for member in members:
-            if member in outliers:
-                member.ejections += 1
-                seconds = settings.eject_time * member.ejections
-                member.breaker.rest(seconds, "outlier", now, self._rng)
-                self._follow(member, changed=True)
-            elif member.place >= 0:
-                member.ejections = max(0, member.ejections - 1)
+        for member in outliers:
+            member.ejections += 1
+            member.breaker.rest(settings.eject_time * member.ejections, "outlier", now, self._rng)
+            self._follow(member, changed=True)
+        for member in judged:
+            if member.place >= 0 and member.ejections:
+                member.ejections -= 1

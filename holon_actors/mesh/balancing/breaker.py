@@ -6,7 +6,8 @@
     due         probing   a call was sent to it: the only one
     probing     closed    that call succeeded
     probing     open      it failed; the next rest is twice as long
-    probing     due       it said nothing, for instance because its caller gave up
+    probing     due       it said nothing, for instance because its caller gave up; or it was no
+                          call, but a question for the endpoint's health, and that is well
     open, due   closed    a call succeeded that was sent there all the same, as too few were usable
 
 An overloaded endpoint rests for a shorter time than a broken one. What calls say that were sent
@@ -25,6 +26,8 @@ __all__ = ["Breaker", "BreakerState"]
 
 BreakerState = Literal["closed", "open", "due", "probing"]
 
+_SHORTEST = 0.8  # of a rest, as a share of its usual length; the longest is as much above it
+
 
 class Breaker:
     """The breaker of one endpoint.
@@ -32,7 +35,9 @@ class Breaker:
     Invariant: at most one probe is under way.
     """
 
-    __slots__ = ("_rests", "_settings", "failures", "reason", "since", "state", "until")
+    __slots__ = (
+        *("_rests", "_settings", "failures", "is_alive", "reason", "since", "state", "until"),
+    )
 
     def __init__(self, settings: BalancerSettings) -> None:
         self._settings = settings
@@ -42,6 +47,7 @@ class Breaker:
         self.reason = ""  # why it rests
         self.since = 0.0  # when the rest began
         self.until = 0.0  # when it ends
+        self.is_alive = False  # it has said so since
 
     def wake(self) -> None:
         """The rest is over."""
@@ -74,11 +80,13 @@ class Breaker:
         if outcome is Outcome.IGNORED:
             if is_probe and self.state == "probing":
                 self.state = "due"
-        elif outcome is Outcome.SUCCEEDED:
+        elif outcome in (Outcome.SUCCEEDED, Outcome.ERRED):
             self.close()
         elif self.state == "closed" or is_probe:
             if outcome is Outcome.REFUSED:
-                seconds = max(pause_s, self._grown(self._settings.refusal_rest))
+                # For as long as it asks for at least. Who asks for a moment each time rests longer
+                # all the same: a caller with few calls would send it every second one.
+                seconds = max(pause_s / _SHORTEST, self._grown(self._settings.refusal_rest))
                 self.rest(min(seconds, self._settings.rest_max), "overloaded", now, rng)
             else:
                 self._on_failure(outcome, is_probe, now, rng)
@@ -99,6 +107,7 @@ class Breaker:
     def rest(self, seconds: float, reason: str, now: float, rng: UniformSource) -> None:
         """Begin a rest. Its length varies by a fifth, so that callers do not return together."""
         self.state = "open"
+        self.is_alive = False
         self.reason = reason
         self.since = now
-        self.until = now + seconds * (0.8 + 0.4 * rng.random())
+        self.until = now + seconds * (_SHORTEST + 2 * (1 - _SHORTEST) * rng.random())

@@ -1,4 +1,4 @@
-"""What discovery tells of a server, and how a call to it ended."""
+"""Endpoints of a service, and the outcomes of calls."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ class Endpoint:
 
 
 class Outcome(enum.Enum):
-    """How a call ended, as far as it tells something about its endpoint."""
+    """The end of a call, as far as the endpoint is to blame or to praise."""
 
-    SUCCEEDED = "succeeded"  # also if the flow raised an error of its own
+    SUCCEEDED = "succeeded"
+    ERRED = "erred"  # the flow raised an error of its own, perhaps on all endpoints alike
     FAILED = "failed"  # no answer in time, or the link broke after the call was sent
     UNREACHABLE = "unreachable"  # the call never got there
     REFUSED = "refused"  # the server is overloaded, and has not begun the call

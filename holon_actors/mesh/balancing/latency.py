@@ -2,48 +2,46 @@
 
 This is the peak-sensitive moving average of Finagle's balancer. Answers come at uneven times, so an
 old value counts by its age: exp(-age / window).
+
+All values fade at the same rate, so their order does not depend on the time at which they are
+compared. Nor does that of their ranks: the logarithm of a value, plus the time of its making as a
+share of the window. The balancer compares ranks, and needs no `exp` for it.
 """
 
 from __future__ import annotations
 
-from math import exp
+from math import exp, inf, log
+from typing import Final
 
-__all__ = ["PeakLatency"]
+__all__ = ["UNKNOWN", "PeakLatency"]
 
-_UNKNOWN = -1.0
-_WAITED_FOR_S = 1e6
+UNKNOWN: Final = -inf  # the rank of an endpoint that has not answered yet
+_LEAST_S = 1e-9  # has a logarithm
 
 
 class PeakLatency:
-    """Estimates what one more call would take."""
+    """Learns what one more call would take."""
 
     __slots__ = ("_at", "_value_s", "_window_s")
 
-    def __init__(self, window_s: float, now: float) -> None:
+    def __init__(self, window_s: float) -> None:
         self._window_s = window_s
-        self._value_s = _UNKNOWN
-        self._at = now
+        self._value_s = 0.0
+        self._at = -inf
 
-    def observe(self, latency_s: float, now: float) -> None:
-        """Take in the latency of a call that has ended."""
-        age_s = max(0.0, now - self._at)
-        kept = exp(-age_s / self._window_s)
-        if latency_s >= self._value_s * kept or self._value_s == _UNKNOWN:
-            self._value_s = latency_s
-        else:
-            self._value_s = self._value_s * kept + latency_s * (1 - kept)
+    def observe(self, latency_s: float, now: float) -> float:
+        """Take in the latency of a call that has ended. Returns the rank: the endpoint with the
+        lower one is the faster, whenever they are compared.
+        """
+        # While nothing is heard the value falls, so that a slow endpoint is tried again.
+        kept = exp(min(0.0, self._at - now) / self._window_s)
+        value_s = self._value_s * kept
+        if latency_s < value_s:
+            latency_s = value_s + latency_s * (1 - kept)
+        self._value_s = max(latency_s, _LEAST_S)
         self._at = now
+        return log(self._value_s) + now / self._window_s
 
     def forget(self) -> None:
         """Begin anew, as the endpoint may have done."""
-        self._value_s = _UNKNOWN
-
-    def cost(self, in_flight: int, now: float) -> float:
-        """Return the expected seconds for one more call behind `in_flight` others. It falls while
-        nothing is heard, so that a slow endpoint is tried again.
-        """
-        value_s = self._value_s
-        if value_s == _UNKNOWN:
-            # One call may find out. Others wait for its answer.
-            return _WAITED_FOR_S * in_flight
-        return value_s * exp((self._at - now) / self._window_s) * (in_flight + 1)
+        self._value_s = 0.0

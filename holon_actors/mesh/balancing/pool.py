@@ -60,6 +60,20 @@ class Pool:
                 return member
         return max(usable, key=lambda member: member.share(now))
 
+    def draw_two(self, now: float, rng: UniformSource) -> tuple[Member, Member]:
+        """Return two different members, if there are two."""
+        usable = self.usable
+        count = len(usable)
+        if count == 1:
+            return usable[0], usable[0]
+        if not self._heaviest and now >= self._warm_at:
+            place, other = divmod(int(rng.random() * count * (count - 1)), count - 1)
+            return usable[place], usable[other + (other >= place)]
+        first, second = self.draw(now, rng), self.draw(now, rng)
+        if second is first:
+            second = usable[(first.place + 1 + int(rng.random() * (count - 1))) % count]
+        return first, second
+
     def _note_weight(self, member: Member) -> None:
         self._warm_at = max(self._warm_at, member.warm_at)
         if self._heaviest or member.weight != self.usable[0].weight:

@@ -1,4 +1,4 @@
-"""How a balancer judges endpoints."""
+"""The limits of a balancer."""
 
 from __future__ import annotations
 

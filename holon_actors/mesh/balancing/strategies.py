@@ -1,4 +1,4 @@
-"""Who gets the next call, among the usable endpoints of a pool.
+"""Strategies: functions that choose a usable endpoint of a pool for the next call.
 
 In-flight calls are those of this caller. What others report of their load is old when it arrives,
 and sends everybody to the same endpoint.
@@ -7,9 +7,11 @@ and sends everybody to the same endpoint.
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import log
 from typing import Final, Literal
 
 from holon_actors.errors import ConfigError
+from holon_actors.mesh.balancing.latency import UNKNOWN
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.pool import Pool
 from holon_actors.random_source import UniformSource
@@ -18,6 +20,8 @@ __all__ = ["STRATEGIES", "Choose", "StrategyName", "check_strategy"]
 
 StrategyName = Literal["round-robin", "random", "least-loaded", "peak-ewma", "consistent-hash"]
 Choose = Callable[[Pool, float, UniformSource], Member]
+
+_WAITED_FOR = 1e100  # more than any logarithm
 
 
 def _round_robin() -> Choose:
@@ -33,49 +37,35 @@ def _round_robin() -> Choose:
     return choose
 
 
-def _random() -> Choose:
-    return Pool.draw
+def _least_loaded(pool: Pool, now: float, rng: UniformSource) -> Member:
+    first, second = pool.draw_two(now, rng)
+    if second.in_flight != first.in_flight:
+        return second if second.in_flight < first.in_flight else first
+    # A caller with few calls at a time sees nothing but ties: who was slow lately loses them.
+    return second if second.slowness < first.slowness else first
 
 
-def _least_loaded() -> Choose:
-    def choose(pool: Pool, now: float, rng: UniformSource) -> Member:
-        first, second = _two(pool, now, rng)
-        if second.in_flight != first.in_flight:
-            return second if second.in_flight < first.in_flight else first
-        # A caller with few calls at a time sees nothing but ties: who was slow lately loses them.
-        in_flight = first.in_flight
-        slower = first.latency.cost(in_flight, now) > second.latency.cost(in_flight, now)
-        return second if slower else first
-
-    return choose
+def _peak_ewma(pool: Pool, now: float, rng: UniformSource) -> Member:
+    first, second = pool.draw_two(now, rng)
+    return second if _cost(second) < _cost(first) else first
 
 
-def _peak_ewma() -> Choose:
-    def choose(pool: Pool, now: float, rng: UniformSource) -> Member:
-        first, second = _two(pool, now, rng)
-        cost = first.latency.cost(first.in_flight, now)
-        return second if second.latency.cost(second.in_flight, now) < cost else first
-
-    return choose
-
-
-def _two(pool: Pool, now: float, rng: UniformSource) -> tuple[Member, Member]:
-    """Draw two different members, if there are two."""
-    first = pool.draw(now, rng)
-    second = pool.draw(now, rng)
-    if second is first and len(pool.usable) > 1:
-        usable = pool.usable
-        second = usable[(first.place + 1 + int(rng.random() * (len(usable) - 1))) % len(usable)]
-    return first, second
+def _cost(member: Member) -> float:
+    """Return the logarithm of what one more call would take behind those under way."""
+    in_flight = member.in_flight
+    if member.slowness == UNKNOWN:
+        # One call may find out. Others wait for its answer.
+        return _WAITED_FOR * in_flight if in_flight else UNKNOWN
+    return member.slowness + log(in_flight + 1)
 
 
-# A new function for each balancer, as some keep count.
+# One function for all balancers, but for the strategy that keeps count.
 STRATEGIES: Final[dict[StrategyName, Callable[[], Choose]]] = {
     "round-robin": _round_robin,
-    "random": _random,
-    "least-loaded": _least_loaded,
-    "peak-ewma": _peak_ewma,
-    "consistent-hash": _random,  # for calls without a key
+    "random": lambda: Pool.draw,
+    "least-loaded": lambda: _least_loaded,
+    "peak-ewma": lambda: _peak_ewma,
+    "consistent-hash": lambda: Pool.draw,  # for calls without a key
 }
 
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
-__all__ = ["Change", "Discovery", "NodeAddress"]
+from holon_actors.errors import ConfigError
+
+__all__ = ["Change", "Discovery", "NodeAddress", "check_discovery"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,3 +51,9 @@ class Discovery(Protocol):
     async def withdraw(self, node: NodeAddress) -> None:
         """Let others find the node no more. Does nothing if it was not announced."""
         ...
+
+
+def check_discovery(value: Any) -> None:
+    """Raise `ConfigError` for what is no discovery, such as a list of addresses."""
+    if not callable(getattr(value, "watch", None)):
+        raise ConfigError(f"discovery={value!r}: a discovery, such as StaticDiscovery([...])")

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.mesh.discovery.base import Change, NodeAddress
 from holon_actors.mesh.discovery.dns_view import DnsSettings, DnsView
 from holon_actors.mesh.discovery.following import NodeSets, follow
+from holon_actors.mesh.discovery.node_facts import with_peer
 
 __all__ = ["DnsDiscovery"]
 
@@ -19,6 +21,7 @@ class DnsDiscovery:
 
     - `nameservers`: whom to ask, such as `["127.0.0.1:5353"]`; by default those of this machine.
     - `port`: where nodes listen if the name has only addresses (A or AAAA records).
+    - `peer`: the name that the key of the nodes was made for, if they have keys.
     - `settings`: how often to ask.
 
     The records' time to live says when the DNS is asked again. While it does not answer, the nodes
@@ -32,6 +35,7 @@ class DnsDiscovery:
         *,
         nameservers: Sequence[str] = (),
         port: int | None = None,
+        peer: str | None = None,
         settings: DnsSettings | None = None,
     ) -> None:
         try:
@@ -43,6 +47,7 @@ class DnsDiscovery:
         if isinstance(nameservers, str):
             nameservers = [nameservers]
         self._settings = settings or DnsSettings()
+        self._peer = peer
         self._errors = dns_client.DNS_ERRORS
         self._client = dns_client.DnsClient(domain, nameservers, port, self._settings.timeout_s)
 
@@ -56,8 +61,11 @@ class DnsDiscovery:
         while True:
             answer = await self._client.ask()
             view.take(answer, asyncio.get_running_loop().time())
-            yield view.nodes
+            yield [self._named(node) for node in view.nodes]
             await asyncio.sleep(view.pause_s(answer, rng))
+
+    def _named(self, node: NodeAddress) -> NodeAddress:
+        return node if self._peer is None else replace(node, url=with_peer(node.url, self._peer))
 
     async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
         """Do nothing: the records are made by whoever runs the DNS, such as Kubernetes."""

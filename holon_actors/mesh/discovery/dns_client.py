@@ -38,6 +38,8 @@ class DnsClient:
     def __init__(
         self, domain: str, nameservers: Sequence[str], port: int | None, timeout_s: float
     ) -> None:
+        if not domain.strip("."):
+            raise ConfigError(f"DnsDiscovery({domain!r}): the name of a service is missing")
         try:
             name = dns.name.from_text(domain)
             host = name
@@ -96,7 +98,7 @@ class DnsClient:
             for record in sorted(records)
             if record.target in self._addresses
         )
-        return DnsAnswer(proportional(nodes), min(found.rrset.ttl, *(ttl for _, ttl in answers)))
+        return DnsAnswer(proportional(nodes), min([found.rrset.ttl, *(ttl for _, ttl in answers)]))
 
     async def _address(self, found: Any, target: Any) -> tuple[str | None, float]:
         """Return the address of a target, and for how long it holds. Of several it is always the

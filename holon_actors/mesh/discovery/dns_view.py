@@ -27,7 +27,7 @@ WEIGHT_MIN = 0.01  # for records of weight 0: a very small part of the calls, se
 
 @dataclass(frozen=True, kw_only=True)
 class DnsSettings:
-    """How often the DNS is asked. Raises `ConfigError` if a value is out of range.
+    """Limits for queries of the DNS. Raises `ConfigError` if a value is out of range.
 
     - `ttl_min_s`, `ttl_max_s`: limits for the time between two questions, in seconds. Between them
       the records' own time to live counts. More is less load, and later news.

@@ -82,7 +82,10 @@ class EtcdDiscovery:
             async with aclosing(self._events(session, {**keys, "start_revision": start})) as events:
                 async for event in events:
                     entry = event["kv"]
-                    nodes[entry["key"]] = None if event.get("type") == "DELETE" else _node(entry)
+                    if event.get("type") == "DELETE":
+                        nodes.pop(entry["key"], None)
+                    else:
+                        nodes[entry["key"]] = _node(entry)
                     yield [node for node in nodes.values() if node]
 
     async def _events(

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from holon_actors.actors.errors import InvalidAddress
-from holon_actors.actors.remote.endpoints import findable_endpoint
+from holon_actors.actors.remote.endpoints import findable_endpoint, named_peer
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import NodeAddress
 
-__all__ = ["facts_of", "node_of", "tcp_parts"]
+__all__ = ["facts_of", "node_of", "tcp_parts", "with_peer"]
 
 
 def facts_of(node: NodeAddress, service: str, instance: str) -> dict[str, str]:
@@ -22,12 +22,15 @@ def facts_of(node: NodeAddress, service: str, instance: str) -> dict[str, str]:
         "weight": repr(node.weight),
         "priority": str(node.priority),
         "zone": node.zone,
+        "peer": named_peer(node.url),
     }
 
 
 def node_of(url: Any, facts: Mapping[str, Any]) -> NodeAddress | None:
     """Return the node at `url`, or None if that or a fact is malformed. Facts may be missing."""
     try:
+        if facts.get("peer"):
+            url = with_peer(url, str(facts["peer"]))
         findable_endpoint(url)
         weight = float(facts.get("weight") or 1.0)
         priority = int(facts.get("priority") or 0)
@@ -36,6 +39,11 @@ def node_of(url: Any, facts: Mapping[str, Any]) -> NodeAddress | None:
     if not 0 < weight < float("inf"):
         return None
     return NodeAddress(url, weight, priority, str(facts.get("zone") or ""))
+
+
+def with_peer(url: str, name: str) -> str:
+    """Return an endpoint with the name that the key of its node was made for."""
+    return f"{url.partition('?')[0]}?peer={quote(name, safe='')}"
 
 
 def tcp_parts(url: str, discovery: str) -> tuple[str, int]:

@@ -48,7 +48,7 @@ class PeerDiscovery:
         another system than this one, as the members would not find it.
         """
         endpoint = self._system.endpoint
-        if endpoint is None or endpoint_url(endpoint) != node.url:
+        if endpoint is None or endpoint_url(endpoint) != node.url.partition("?")[0]:
             raise ConfigError(
                 f"PeerDiscovery: {node.url} is not the system that was given; "
                 f"make the node with MeshNode({service!r}, system=system)"

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 
 from holon_actors.actors.remote.endpoints import checked_endpoint
+from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import Change, NodeAddress
 
 __all__ = ["StaticDiscovery"]
@@ -14,7 +15,7 @@ __all__ = ["StaticDiscovery"]
 class StaticDiscovery:
     """A list of nodes that stays as it is: `StaticDiscovery(["tcp://10.0.0.5:3000"])`.
 
-    Raises `InvalidAddress` if an address is malformed.
+    Raises `InvalidAddress` if an address is malformed, and `ConfigError` if it is no address.
     """
 
     def __init__(self, nodes: Iterable[str | NodeAddress]) -> None:
@@ -22,6 +23,8 @@ class StaticDiscovery:
             nodes = [nodes]
         made = [NodeAddress(node) if isinstance(node, str) else node for node in nodes]
         for node in made:
+            if not isinstance(node, NodeAddress):
+                raise ConfigError(f"StaticDiscovery([{node!r}]): addresses of nodes")
             checked_endpoint(node.url)
         self.nodes = tuple({node.url: node for node in made}.values())
 

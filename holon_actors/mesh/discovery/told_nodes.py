@@ -1,4 +1,4 @@
-"""What a watcher was told, so that it is told only of changes."""
+"""Computes the changes between the sets of nodes that a watcher gets."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ class ToldNodes:
         self._nodes: dict[str, NodeAddress] | None = None
 
     def change_to(self, nodes: Iterable[NodeAddress]) -> Change | None:
-        """Return what leads to these nodes, or None if the watcher knows them already. The first
-        nodes are always a change, even if there are none.
+        """Return the change from the last set of nodes to this one, or None if they are equal. The
+        first set is always a change, even if it is empty.
         """
         before, after = self._nodes, {node.url: node for node in nodes}
         self._nodes = after

@@ -29,13 +29,13 @@ def test_equal_endpoints_get_equal_shares(strategy: str) -> None:
 
 
 @pytest.mark.parametrize("strategy", ["round-robin", "random", "least-loaded"])
-def test_endpoints_get_calls_by_their_weight(strategy: str) -> None:
+def test_rule_22_endpoints_get_calls_by_their_weight(strategy: str) -> None:
     heavy, light = endpoint("heavy", weight=3.0), endpoint("light")
     counts = spread(balancer_of(heavy, light, strategy=strategy), 0.0, 8_000)  # type: ignore[arg-type]
     assert counts["heavy"] > 1.8 * counts["light"]
 
 
-def test_the_less_loaded_of_two_gets_the_call() -> None:
+def test_rule_22_the_less_loaded_of_two_different_endpoints_gets_the_call() -> None:
     balancer = balancer_of("a", "b")
     under_way = [picked(balancer, 0.0) for _ in range(100)]
     assert sum(pick.endpoint.instance == "a" for pick in under_way) == 50
@@ -45,7 +45,7 @@ def test_the_less_loaded_of_two_gets_the_call() -> None:
     assert {picked(balancer, 1.0).endpoint.instance for _ in range(50)} == {"a"}
 
 
-def test_a_new_endpoint_among_unknown_ones_gets_one_call_until_it_answers() -> None:
+def test_rule_23_a_new_endpoint_gets_one_call_until_it_answers() -> None:
     balancer = balancer_of("a", "b", strategy="peak-ewma")
     spread(balancer, 0.0)
     balancer.update([endpoint("new")], [], 1.0)
@@ -53,7 +53,7 @@ def test_a_new_endpoint_among_unknown_ones_gets_one_call_until_it_answers() -> N
     assert under_way.count("new") == 1
 
 
-def test_an_unreachable_endpoint_gets_nothing_until_one_call_finds_it_back() -> None:
+def test_rule_17_exactly_one_call_finds_out_whether_an_endpoint_is_back() -> None:
     balancer = balancer_of("a", "b", "c")
     fail(balancer, "b", 1.0)
     assert instances(balancer, 1.5) == {"a", "c"}
@@ -64,16 +64,32 @@ def test_an_unreachable_endpoint_gets_nothing_until_one_call_finds_it_back() -> 
     assert instances(balancer, 3.2) == {"a", "b", "c"}
 
 
-def test_calls_that_must_not_be_lost_find_nothing_out() -> None:
+def test_rule_17_only_a_call_ends_a_rest_and_no_answer_about_health() -> None:
     balancer = balancer_of("a", "b", "c")
     fail(balancer, "b", 1.0)
+    # Calls that must not be lost find nothing out.
     assert instances(balancer, 3.0, may_probe=False) == {"a", "c"}
-    question = balancer.pick_probe(3.0)
+    question = balancer.pick_check(3.0)
     assert question is not None
     assert question.endpoint.instance == "b"
-    assert balancer.pick_probe(3.0) is None
-    balancer.report(question, Outcome.SUCCEEDED, 3.1)
-    assert instances(balancer, 3.2, may_probe=False) == {"a", "b", "c"}
+    assert balancer.pick_check(3.0) is None
+    balancer.report_health(question, 3.1, is_alive=True)
+    assert balancer.pick_check(3.1) is None
+    first = picked(balancer, 3.2, may_probe=False)
+    assert (first.endpoint.instance, first.is_probe) == ("b", True)
+    assert instances(balancer, 3.2, may_probe=False) == {"a", "c"}
+    balancer.report(first, Outcome.SUCCEEDED, 3.3)
+    assert instances(balancer, 3.4, may_probe=False) == {"a", "b", "c"}
+
+
+def test_an_endpoint_that_does_not_say_that_it_is_well_rests_longer() -> None:
+    balancer = balancer_of("a", "b", "c")
+    fail(balancer, "b", 1.0)
+    question = balancer.pick_check(3.0)
+    assert question is not None
+    balancer.report_health(question, 3.1, is_alive=False)
+    assert instances(balancer, 4.5) == {"a", "c"}
+    assert picked(balancer, 6.0).is_probe
 
 
 def test_another_try_goes_to_another_endpoint() -> None:
@@ -83,7 +99,16 @@ def test_another_try_goes_to_another_endpoint() -> None:
     assert picked(balancer, 0.0, tried=TEN).endpoint.instance in TEN
 
 
-def test_with_less_than_half_of_them_usable_all_are_used() -> None:
+def test_rule_16_an_endpoint_that_rests_takes_no_other_with_it() -> None:
+    balancer = balancer_of(*TEN, strategy="random")
+    for _ in range(5):
+        fail(balancer, "n3", 1.0, Outcome.FAILED)
+    states = {view.endpoint.instance: view.breaker for view in balancer.endpoints()}
+    assert states == dict.fromkeys(TEN, "closed") | {"n3": "open"}
+    assert instances(balancer, 1.1) == {*TEN} - {"n3"}
+
+
+def test_rule_21_with_less_than_half_of_them_usable_all_are_used() -> None:
     balancer = balancer_of(*TEN)
     for name in TEN[:5]:
         fail(balancer, name, 1.0)
@@ -93,14 +118,14 @@ def test_with_less_than_half_of_them_usable_all_are_used() -> None:
     assert {pick.endpoint.instance for pick in picks} == {*TEN}
 
 
-def test_a_single_endpoint_is_used_however_it_fails() -> None:
+def test_rule_20_a_single_endpoint_is_used_however_it_fails() -> None:
     balancer = balancer_of("only")
     for _ in range(20):
         fail(balancer, "only", 1.0)
     assert instances(balancer, 1.1) == {"only"}
 
 
-def test_a_new_endpoint_gets_its_share_bit_by_bit() -> None:
+def test_rule_25_a_new_endpoint_gets_its_share_bit_by_bit() -> None:
     balancer = balancer_of("a", "b", "c", strategy="random")
     balancer.update([endpoint("new")], [], 100.0)
     shares = [spread(balancer, now, 4_000)["new"] / 4_000 for now in (100.0, 105.0, 110.0)]
@@ -133,19 +158,6 @@ def test_a_change_of_one_endpoint_leaves_the_others_as_they_are() -> None:
     balancer.update([endpoint("d"), endpoint("b")], [pick.endpoint.instance], 1.1)
     assert "b" not in instances(balancer, 1.2)
     balancer.report(pick, Outcome.UNREACHABLE, 1.2)  # of a removed one: nobody minds
-
-
-def test_an_endpoint_that_fails_far_more_than_the_others_is_left_out_but_only_one_of_ten() -> None:
-    balancer = balancer_of(*TEN, strategy="round-robin", failures_max=1_000)
-    for number in range(4_000):
-        pick = picked(balancer, number / 1_000)
-        bad = pick.endpoint.instance in ("n3", "n4") and number % 20 < 10 + 5
-        outcome = Outcome.FAILED if bad else Outcome.SUCCEEDED
-        balancer.report(pick, outcome, number / 1_000)
-    balancer.report(picked(balancer, 10.0), Outcome.SUCCEEDED, 10.0)  # ends the interval
-    left_out = {*TEN} - instances(balancer, 11.1)
-    assert len(left_out) == 1
-    assert left_out < {"n3", "n4"}
 
 
 def test_settings_that_make_no_sense_are_refused() -> None:

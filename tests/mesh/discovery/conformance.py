@@ -194,7 +194,8 @@ class Announcing:
     async def test_replicas_are_found_with_their_settings(self, source: Source) -> None:
         """They may use one discovery, and come and go by themselves."""
         discovery, (one, other) = source.discovery(), nodes(7001, 7002)
-        other = replace(other, weight=2.5, priority=1, zone="b")
+        url = f"{other.url}?peer=calculator"  # whose key to expect
+        other = replace(other, url=url, weight=2.5, priority=1, zone="b")
         async with watching(source) as watcher:
             await discovery.announce(one, "calculator", "calculator-0")
             await discovery.announce(other, "calculator", "calculator-1")

@@ -184,6 +184,18 @@ async def test_rule_28_pods_of_a_named_port_are_found_by_their_addresses(zone: Z
     assert found == {NodeAddress(f"tcp://{address}:3000") for address in pods.values()}
 
 
+async def test_nodes_with_keys_are_found_by_the_name_of_their_key(zone: Zone) -> None:
+    zone.server.have_nodes(nodes(7001))
+    found = await first(zone.discovery(peer="calculator"))
+    assert found == {NodeAddress("tcp://127.0.0.1:7001?peer=calculator")}
+
+
+async def test_a_name_whose_service_is_not_available_has_no_nodes(zone: Zone) -> None:
+    """RFC 2782 says so with the target "."."""
+    zone.server.have(SERVICE, "SRV", SRV(0, 0, 0, "."))
+    assert await first(zone.discovery()) == set()
+
+
 async def test_records_that_lead_nowhere_are_left_out(zone: Zone) -> None:
     zone.server.have("a.test.", "A", A("127.0.0.1"))
     zone.server.have(
@@ -230,8 +242,9 @@ async def test_a_host_with_several_addresses_is_one_node(zone: Zone) -> None:
     ("domain", "options"),
     [
         ("a..b", {}),
+        ("", {}),
         ("a." * 124, {}),
-        ("", {"port": 0}),
+        ("a", {"port": 0}),
         ("a", {"port": 65536}),
         ("a", {"nameservers": ["dns.example"]}),
         ("a", {"nameservers": ["127.0.0.1:"]}),

@@ -1,0 +1,50 @@
+"""The metrics of a router: the calls that it has sent to other nodes."""
+
+from __future__ import annotations
+
+from holon_actors.mesh.service_table import ServiceTable
+from holon_actors.metric_values import Distribution, Metric, Readings
+from holon_actors.serving.statistics import BOUNDS_S
+
+__all__ = ["METRICS", "read_router"]
+
+NODES = Metric("holon_mesh_nodes", "gauge", "Nodes that the router knows.")
+CALLS = Metric(
+    "holon_mesh_calls_total",
+    "counter",
+    "Calls to flows on other nodes that were answered, by the answer.",
+    ("flow", "code"),
+)
+SECONDS = Metric(
+    "holon_mesh_call_seconds",
+    "histogram",
+    "The time from a call of another node to its answer.",
+    ("flow",),
+)
+ENDPOINTS = Metric(
+    "holon_mesh_endpoints",
+    "gauge",
+    "Nodes that serve a flow, by the state of their circuit breaker.",
+    ("flow", "breaker"),
+)
+
+METRICS = (NODES, CALLS, SECONDS, ENDPOINTS)
+
+
+def read_router(table: ServiceTable, readings: Readings) -> None:
+    """Add the metrics of a router: of each flow that it was asked for."""
+    readings.add(NODES, len(table.nodes))
+    for flow in table.flows:
+        breakers: dict[str, str] = {}  # by instance
+        for service in table.callable_as(flow):
+            counted = service.statistics
+            for code, count in counted.calls.items():
+                readings.add(CALLS, count, flow, code)
+            taken = Distribution(BOUNDS_S, tuple(counted.latencies), counted.seconds)
+            readings.add(SECONDS, taken, flow)
+            for view in service.balancer.endpoints():
+                if view.breaker != "closed":
+                    breakers[view.endpoint.instance] = view.breaker
+                breakers.setdefault(view.endpoint.instance, "closed")
+        for breaker in breakers.values():
+            readings.add(ENDPOINTS, 1, flow, breaker)

@@ -1,0 +1,80 @@
+"""Runs a flow on one input after the other, in one execution of the engine.
+
+For short flows the engine's work for an execution takes longer than the flow. A batch of inputs
+shares it. Each input is still bound and checked as if it had come alone, and an error belongs to
+its input.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Any
+
+from holon_actors.flows import Flow, coerce_input, flow
+
+__all__ = ["Batch", "Part", "each"]
+
+
+@dataclass(slots=True)
+class Batch:
+    """Inputs of a flow. It may be stopped between two of them, from another thread too."""
+
+    inputs: Sequence[Any]
+    clock: Callable[[], float] = field(default=time.monotonic)
+    seconds: float = 0.25  # after that the results so far are returned
+    stopped: bool = False
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Another process has a clock of its own, and cannot be told to stop: it is ended.
+        return Batch, (self.inputs, time.monotonic, self.seconds)
+
+
+@dataclass(slots=True)
+class Part:
+    """The results of the first inputs of a batch, up to the first error."""
+
+    results: list[Any]
+    error: Exception | None = None  # of the input after those
+
+
+@lru_cache(maxsize=1_000)
+def each(served: Flow[Any, Any]) -> Flow[Any, Any]:
+    """Return a flow that takes a `Batch` and returns a `Part`."""
+    made = _each_async(served) if served.is_async else _each_sync(served)
+    meta = served.meta
+    return flow(made, name=meta.name, isolation=meta.isolation)
+
+
+def _each_sync(served: Flow[Any, Any]) -> Callable[[Any], Part]:
+    def run(batch: Any) -> Part:  # a hint of its type would be checked each time
+        results: list[Any] = []
+        ends = batch.clock() + batch.seconds
+        for value in batch.inputs:
+            try:
+                results.append(served.apply(coerce_input(served, value)))
+            except Exception as error:  # noqa: BLE001  # the flow's own
+                return Part(results, error)
+            if batch.stopped or batch.clock() > ends:
+                break
+        return Part(results)
+
+    return run
+
+
+def _each_async(served: Flow[Any, Any]) -> Callable[[Any], Any]:
+    async def run(batch: Any) -> Part:
+        results: list[Any] = []
+        ends = batch.clock() + batch.seconds
+        for value in batch.inputs:
+            try:
+                results.append(await served.apply(coerce_input(served, value)))
+            except Exception as error:  # noqa: BLE001  # the flow's own
+                return Part(results, error)
+            if batch.stopped or batch.clock() > ends:
+                break
+        return Part(results)
+
+    return run

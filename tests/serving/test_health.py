@@ -1,0 +1,71 @@
+"""What orchestrators are told by HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from holon_transports import EndpointInUse
+
+from holon_actors.serving import health
+from holon_actors.serving.health import HealthServer
+from tests.support.web import get
+
+
+class Server:
+    """A health server, and what it is about."""
+
+    def __init__(self, host: str = "127.0.0.1") -> None:
+        self.ready = True
+        self.health = HealthServer(
+            0, host=host, ready=lambda: self.ready, metrics=lambda: "counts 1\n"
+        )
+
+    async def get(self, path: str) -> tuple[int, str]:
+        return await asyncio.to_thread(get, self.health.url + path)
+
+
+@pytest.fixture
+async def server() -> AsyncIterator[Server]:
+    started = Server()
+    started.health.start()
+    yield started
+    started.health.close()
+
+
+async def test_rule_31_a_server_that_drains_is_alive_and_not_ready(server: Server) -> None:
+    assert await server.get("/readyz") == (200, "ok\n")
+    server.ready = False
+    assert await server.get("/readyz") == (503, "draining\n")
+    assert await server.get("/healthz") == (200, "ok\n")
+    assert await server.get("/metrics?name=x") == (200, "counts 1\n")
+
+
+async def test_rule_31_a_server_whose_event_loop_is_blocked_is_not_alive(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(health, "TURN_S", 0.05)
+    with ThreadPoolExecutor() as threads:
+        asking = threads.submit(get, f"{server.health.url}/healthz")
+        status, text = asking.result()  # blocks the loop until the answer has come
+    assert (status, text) == (503, "the event loop has not turned for 0.05 s\n")
+    assert await server.get("/healthz") == (200, "ok\n")
+
+
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="needs IPv6")
+async def test_health_may_be_told_at_an_ipv6_address() -> None:
+    server = Server("::1")
+    server.health.start()
+    assert await server.get("/healthz") == (200, "ok\n")
+    port = int(server.health.url.rpartition(":")[2])
+    with pytest.raises(EndpointInUse, match=rf"http://\[::1\]:{port}"):
+        HealthServer(port, host="::1", ready=bool, metrics=str)
+    server.health.close()
+
+
+async def test_the_name_of_the_host_is_not_looked_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(socket, "getfqdn", lambda _: pytest.fail("asked the DNS"))
+    Server().health._server.server_close()
