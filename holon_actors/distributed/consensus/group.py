@@ -28,11 +28,13 @@ from holon_actors.distributed.consensus.member.bootstrap import (
 )
 from holon_actors.distributed.consensus.member.member import RaftMember
 from holon_actors.distributed.consensus.member.member_state import MemberState
+from holon_actors.distributed.consensus.metrics import read_member
 from holon_actors.distributed.consensus.settings import RaftSettings
 from holon_actors.distributed.consensus.state_machine import StateMachine, check_machine
 from holon_actors.distributed.consensus.status import RaftStatus
 from holon_actors.distributed.consensus.wire.requests import ChangeMembers, HandOver, TakeSnapshot
 from holon_actors.errors import ConfigError
+from holon_actors.metric_values import Readings
 from holon_actors.storage import Disk
 
 if TYPE_CHECKING:
@@ -303,12 +305,17 @@ class RaftGroup:
 
         member_state.feed.on_leader = on_leader_changed
         self._open_calls = BaseClient(system, sender, self.group, self._settings)
+        system._metric_sources[self._read_metrics] = None
+
+    def _read_metrics(self, readings: Readings) -> None:
+        read_member(self.status(), readings)
 
     async def close(self) -> None:
         """Stop the member. Its log and snapshots stay in the folder. A leader first transfers its
         leadership if another voter is active.
         """
         calls, self._open_calls = self._open_calls, None
+        self.system._metric_sources.pop(self._read_metrics, None)
         try:
             if calls is not None:
                 await self._transfer_leadership(calls)

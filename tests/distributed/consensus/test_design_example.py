@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import socket
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 from holon_actors.distributed.consensus import RaftGroup, StateMachine
+from tests.support.ports import free_ports
 
 
 class Tally(StateMachine):
@@ -53,11 +53,3 @@ async def test_a_member_alone_comes_back_with_its_state(tmp_path: Path) -> None:
         async with RaftGroup("a", members, Tally(), tmp_path) as group:
             assert await group.propose({"add": 1}, timeout=20.0) == total
             await group.snapshot()
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]

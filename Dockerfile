@@ -1,0 +1,23 @@
+# An image with the `holon` command: `docker build -t holon .`
+# For flows with packages of their own, add a layer: FROM holon, then COPY and RUN pip install.
+
+FROM python:3.13-slim AS build
+WORKDIR /source
+COPY pyproject.toml README.md LICENSE ./
+COPY transports transports
+COPY holon_actors holon_actors
+RUN python -m venv /opt/holon \
+    && /opt/holon/bin/pip install --no-cache-dir ".[raft,fast]"
+
+FROM python:3.13-slim
+COPY --from=build /opt/holon /opt/holon
+# `data` is there for volumes: a new one takes over the owner of the folder.
+RUN useradd --uid 10001 --create-home holon \
+    && install --directory --owner=holon --group=holon /data
+ENV PATH=/opt/holon/bin:$PATH \
+    PYTHONUNBUFFERED=1
+USER 10001:10001
+WORKDIR /home/holon
+# No shell in between, so that SIGTERM reaches `holon` and starts the drain.
+ENTRYPOINT ["holon"]
+CMD ["--help"]

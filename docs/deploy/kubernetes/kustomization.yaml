@@ -1,0 +1,24 @@
+# kubectl apply -k docs/deploy/kubernetes
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: holon
+resources:
+  - namespace.yaml
+  - coordinator.yaml
+  - worker.yaml
+images:
+  - name: holon
+    newName: registry.example/holon # where you have pushed the image
+    newTag: "0.1.0"
+configMapGenerator:
+  - name: holon-flows
+    files: [flows.py]
+secretGenerator:
+  - name: holon-coordinator-key
+    files: [keys/coordinator.key_secret]
+  - name: holon-worker-key
+    files: [keys/worker.key_secret]
+  - name: holon-known-keys # public keys
+    files: [keys/coordinator.key, keys/worker.key, keys/client.key]
+    # Running nodes notice changes by themselves, so a new key needs no new pods.
+    options: { disableNameSuffixHash: true }

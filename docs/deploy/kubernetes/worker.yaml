@@ -1,0 +1,104 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: holon-worker
+  labels: { app.kubernetes.io/name: holon-worker }
+spec: # without `replicas`, which the autoscaler sets
+  strategy:
+    rollingUpdate: { maxSurge: 25%, maxUnavailable: 0 }
+  selector:
+    matchLabels: { app.kubernetes.io/name: holon-worker }
+  template:
+    metadata:
+      labels: { app.kubernetes.io/name: holon-worker }
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 150 # more than HOLON_DRAIN_TIMEOUT
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001 # may read the keys
+        seccompProfile: { type: RuntimeDefault }
+      containers:
+        - name: worker
+          image: holon
+          args: [worker, /flows/flows.py]
+          env:
+            - name: HOLON_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # Workers dial in, so nobody has to know where they are.
+            - name: HOLON_JOIN
+              value: >-
+                tcp://holon-coordinator-0.holon-coordinator:7400?peer=coordinator,
+                tcp://holon-coordinator-1.holon-coordinator:7400?peer=coordinator,
+                tcp://holon-coordinator-2.holon-coordinator:7400?peer=coordinator
+            - { name: HOLON_CONCURRENCY, value: "2" } # as many as processors in `resources`
+            - { name: HOLON_SECURITY, value: /keys/own/worker.key_secret }
+            - { name: HOLON_AUTHORIZED, value: /keys/known }
+            - { name: HOLON_HEALTH, value: "0.0.0.0:8080" }
+            - { name: HOLON_DRAIN_TIMEOUT, value: 120s } # longer than most tasks take
+            - { name: HOLON_LOG_FORMAT, value: json }
+          ports:
+            - { name: health, containerPort: 8080 }
+          startupProbe:
+            httpGet: { path: /healthz, port: health }
+            periodSeconds: 2
+            failureThreshold: 60
+          livenessProbe: # a flow that holds up the event loop for a minute ends the worker
+            httpGet: { path: /healthz, port: health }
+            periodSeconds: 10
+            timeoutSeconds: 3
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: health }
+            periodSeconds: 5
+            timeoutSeconds: 3
+          resources:
+            requests: { cpu: "2", memory: 1Gi }
+            limits: { memory: 2Gi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: flows, mountPath: /flows, readOnly: true }
+            - { name: own-key, mountPath: /keys/own, readOnly: true }
+            - { name: known-keys, mountPath: /keys/known, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - name: flows
+          configMap: { name: holon-flows }
+        - name: own-key
+          secret: { secretName: holon-worker-key, defaultMode: 0440 }
+        - name: known-keys
+          secret: { secretName: holon-known-keys, defaultMode: 0440 }
+        - name: tmp
+          emptyDir: {}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: holon-worker
+spec:
+  maxUnavailable: 25%
+  selector:
+    matchLabels: { app.kubernetes.io/name: holon-worker }
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  name: holon-worker
+spec:
+  scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: holon-worker }
+  minReplicas: 2
+  maxReplicas: 20
+  metrics:
+    - type: External
+      external:
+        metric: { name: holon_tasks_waiting } # of the coordinator that leads
+        target: { type: AverageValue, averageValue: "100" } # tasks for each worker
+  behavior:
+    scaleDown:
+      stabilizationWindowSeconds: 300

@@ -1,0 +1,101 @@
+"""The code of a flow, for clusters that have only Holon itself."""
+
+from __future__ import annotations
+
+import pickle
+import sys
+from contextlib import suppress
+from dataclasses import dataclass
+from importlib import import_module
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+from holon_transports.codec import register_message
+from holon_transports.codec.registry import REGISTRY
+
+from holon_actors.context_parts import code_dumps
+from holon_actors.distributed.packed import Packed, pack, unpack
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow, flow
+from holon_actors.module_places import PLACES, Place, with_places
+from holon_actors.runtime import UnpicklableFlow
+
+__all__ = ["FlowCode", "load_flow"]
+
+_VALUES = ("numpy",)  # modules whose values arrive only where they are loaded
+
+
+@dataclass(frozen=True, slots=True)
+class FlowCode:
+    """A pickled flow, with the message classes of the main script.
+
+    A flow file is sent along. Other modules are sent by name: the cluster has to have them.
+    """
+
+    packed: Packed
+
+    @classmethod
+    def of(cls, served: Any) -> FlowCode:
+        """Return the code of a flow or function. Raises `UnpicklableFlow`, and `ConfigError` for a
+        name.
+        """
+        if isinstance(served, str):
+            raise ConfigError(f"{served!r}: a backend has no flows by name; pass the flow itself")
+        made = served if isinstance(served, Flow) else flow(served)
+        found = ((name, REGISTRY.find(name)) for name in REGISTRY.names())
+        messages = [
+            (name, each)
+            for name, each in found
+            if each is not None and each.__module__ == "__main__" and "<" not in each.__qualname__
+        ]
+        modules = [name for name in _VALUES if name in sys.modules]
+        try:
+            code = code_dumps(with_places((messages, made)))
+            return cls(pack([modules, _flow_files_in(code), code]))
+        except Exception as error:  # code of users may run while it is pickled
+            reason = f"{type(error).__name__}: {error}"
+            raise UnpicklableFlow(made.meta.name, type(made).__name__, reason) from error
+
+
+def _flow_files_in(code: bytes) -> list[list[str]]:
+    """Return name, path and source of the flow files that pickled code names.
+
+    It names all that this process has loaded, so one that has been deleted since is left out.
+    """
+    found = []
+    for name, place in PLACES.items():
+        if place.is_flow_file and name.encode() in code:
+            with suppress(FileNotFoundError):
+                found.append([name, place.path, Path(place.path).read_text("utf-8")])
+    return found
+
+
+def load_flow(packed: Packed) -> Flow[Any, Any]:
+    """Return the flow. Raises any error of importing its modules."""
+    modules, files, code = unpack(packed)
+    for module in modules:
+        import_module(module)
+    for file in files:
+        _load_file(*file)
+    # It comes from the program with the coordinator, which may run anything here.
+    messages, loaded = pickle.loads(code)  # noqa: S301
+    for name, cls in messages:
+        register_message(cls, name=name)
+    assert isinstance(loaded, Flow)
+    return loaded
+
+
+def _load_file(name: str, path: str, source: str) -> None:
+    """Make the module of a flow file that this machine does not have."""
+    if name in sys.modules or Path(path).exists():
+        return
+    module = ModuleType(name)
+    module.__file__ = path
+    sys.modules[name] = module
+    try:
+        exec(compile(source, path, "exec"), vars(module))  # noqa: S102  # as in `load_flow`
+    except BaseException:
+        del sys.modules[name]
+        raise
+    PLACES[name] = Place(path, is_flow_file=True)

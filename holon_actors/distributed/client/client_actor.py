@@ -1,0 +1,241 @@
+"""The client's actor: finds the coordinator that leads, and receives results."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any
+from weakref import WeakValueDictionary
+
+from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, Terminated
+from holon_actors.actors.remote.endpoints import endpoint_text
+from holon_actors.actors.remote.error_codec import describe
+from holon_actors.distributed.client.open_job import OpenedJob
+from holon_actors.distributed.errors import CoordinatorUnreachable
+from holon_actors.distributed.messages import (
+    CancelJob,
+    ClientHello,
+    CoordinatorAddresses,
+    FollowJob,
+    JobEnded,
+    JobOpened,
+    Leading,
+    Results,
+)
+from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
+from holon_actors.distributed.reports import NotLeading
+from holon_actors.random_source import RandomSource
+from holon_actors.serving import OutcomeUnknown
+
+__all__ = ["FIND_S", "ClientActor", "Contact"]
+
+COORDINATOR = "coordinator"
+ANSWER_S = 10.0
+FIND_S = 30.0
+
+
+class Contact:
+    """The coordinator that leads, and the jobs of this client."""
+
+    def __init__(self, rng: Callable[[], RandomSource]) -> None:
+        self._rng = rng  # known once the system runs
+        self.leader: ActorRef[Any] | None = None
+        self.actor: ActorRef[Any] | None = None
+        self.found = asyncio.Event()
+        self.is_stopped = False
+        self.jobs: dict[str, OpenedJob] = {}  # that have not ended
+        self._ended: WeakValueDictionary[str, OpenedJob] = WeakValueDictionary()  # in use still
+        self.unreachable: dict[str, str] = {}
+
+    def new_id(self) -> str:
+        """Return an id for a job."""
+        return f"{self._rng().randrange(1 << 64):016x}"
+
+    def send(self, message: Any) -> None:
+        """Tell the coordinator that leads. If there is none, the next one learns of all jobs."""
+        if self.leader is not None:
+            self.leader.tell(message, self.actor)
+
+    async def find(self, timeout: float = FIND_S) -> None:
+        """Wait until a coordinator leads. Raises `CoordinatorUnreachable`."""
+        try:
+            async with asyncio.timeout(timeout):
+                if not self.is_stopped:
+                    await self.found.wait()
+        except TimeoutError:
+            reasons = "; ".join(f"{url}: {why}" for url, why in self.unreachable.items())
+            text = f"no coordinator leads: {reasons or 'none of those that answer'}"
+            raise CoordinatorUnreachable(text) from None
+        if self.is_stopped:
+            raise _stopped()
+
+    @property
+    def is_found(self) -> bool:
+        """Whether a coordinator leads, as far as this client knows."""
+        return self.found.is_set() and not self.is_stopped
+
+    def stop(self) -> None:
+        """End all waiting, as no more answers will come. Jobs that were submitted go on."""
+        self.is_stopped = True
+        self.found.set()
+        error = describe(_stopped())
+        for job in list(self.jobs.values()):
+            job.on_ended(JobEnded(job.opened.id, "unknown", error=error))
+            self.end(job)
+
+    async def ask(self, question: Any, timeout: float = ANSWER_S) -> Any:
+        """Ask the coordinator that leads. If it ends meanwhile, ask the next one."""
+        while True:
+            await self.find()
+            leader = self.leader
+            assert leader is not None
+            try:
+                answer = await leader.ask(question, timeout)
+            except (ActorStopped, NodeUnreachable):
+                answer = NotLeading()
+            if not isinstance(answer, NotLeading):
+                return answer
+            if self.leader is leader:
+                self.found.clear()  # until another one says that it leads
+
+    def job(self, job_id: str) -> OpenedJob | None:
+        """Return a job that this client knows."""
+        return self.jobs.get(job_id) or self._ended.get(job_id)
+
+    def end(self, job: OpenedJob) -> None:
+        """Keep a job that has ended only as long as somebody uses it."""
+        if self.jobs.pop(job.opened.id, None) is not None:
+            self._ended[job.opened.id] = job
+
+    def open(self, job: OpenedJob) -> None:
+        """Begin a job, or follow one that was begun elsewhere."""
+        self.jobs[job.opened.id] = job
+        job.may_run = self.leader is not None
+        self.send(job.opened if job.opened.flow else FollowJob(job.opened.id))
+
+    def follow(self, job: OpenedJob) -> None:
+        """Read the results of a durable job from the first one."""
+        self.jobs[job.opened.id] = job
+        self.send(FollowJob(job.opened.id))
+
+    def cancel(self, job: OpenedJob) -> None:
+        """End a job without a result, now or as soon as a coordinator leads."""
+        job.is_cancelled = True
+        self.send(CancelJob(job.opened.id))
+
+    def close(self, job: OpenedJob) -> None:
+        """Read no more of a job. It ends with that, unless it is durable and accepted."""
+        self.jobs.pop(job.opened.id, None)
+        if job.ended is None:
+            self.send(CancelJob(job.opened.id, withdrawn=True))
+
+
+def _stopped() -> CoordinatorUnreachable:
+    return CoordinatorUnreachable("this coordinator or client has been stopped")
+
+
+class ClientActor(Actor):
+    """Listens to coordinators."""
+
+    def __init__(
+        self, contact: Contact, coordinators: Sequence[str], local: ActorRef[Any] | None
+    ) -> None:
+        self._contact = contact
+        self._coordinators = coordinators
+        self._dialled: set[str] = set()
+        self._local = local
+        self._epoch = 0
+
+    def started(self) -> None:
+        """Greet the coordinators."""
+        self._contact.actor = self.ref
+        if self._local is not None:
+            self._greet(self._local)
+        self._dial(self._coordinators)
+
+    def _dial(self, urls: Sequence[str]) -> None:
+        """Keep up links to coordinators, once for each address."""
+        for url in urls:
+            if endpoint_text(url) not in self._dialled:
+                self._dialled.add(endpoint_text(url))
+                self._contact.unreachable[url] = "no answer yet"
+                self.spawn(PeerLink, url, COORDINATOR)
+
+    def _greet(self, coordinator: ActorRef[Any]) -> None:
+        self.watch(coordinator)
+        coordinator.tell(ClientHello(), self.ref)
+
+    def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        """Take in results, and who leads."""
+        contact = self._contact
+        match message:
+            case Results() | JobOpened() | JobEnded():
+                job = contact.jobs.get(message.job)
+                if job is not None and sender == contact.leader:
+                    self._on_job(job, message)
+            case Linked(url=url, ref=ref):
+                contact.unreachable.pop(url, None)
+                self._greet(ref)
+            case NotLinked(url=url, reason=reason):
+                contact.unreachable[url] = reason
+            case CoordinatorAddresses(urls=urls):
+                if self._local is None:  # a coordinator's own client knows them
+                    self._dial(urls)
+            case Leading(epoch=epoch) if sender is not None:
+                self._on_leading(epoch, sender)
+            case Terminated(ref=ref):
+                if ref == contact.leader:
+                    contact.leader = None
+                    contact.found.clear()
+            case _:
+                self.unhandled(message)
+
+    def _on_leading(self, epoch: int, sender: ActorRef[Any]) -> None:
+        """Follow the leader of the newest epoch. That leader may be linked at two addresses."""
+        is_known = epoch == self._epoch and self._contact.found.is_set()
+        if epoch >= self._epoch and (not is_known or sender == self._contact.leader):
+            is_new = epoch > self._epoch or sender != self._contact.leader
+            self._epoch = epoch
+            self._follow(sender, is_new=is_new)
+
+    def _on_job(self, job: OpenedJob, message: Results | JobOpened | JobEnded) -> None:
+        match message:
+            case Results():
+                job.on_results(message)
+            case JobEnded():
+                job.on_ended(message)
+                self._contact.end(job)
+            case JobOpened():
+                self._on_opened(job, message)
+
+    def _on_opened(self, job: OpenedJob, message: JobOpened) -> None:
+        if message.opened is not None:
+            job.opened, job.total = message.opened, message.total
+        elif job.opened.durable and not job.accepted.is_set():
+            self._contact.send(FollowJob(job.opened.id))
+        job.accepted.set()
+
+    def _follow(self, leader: ActorRef[Any], *, is_new: bool) -> None:
+        """Tell a new leader what it does not know of the jobs here."""
+        contact = self._contact
+        if leader != contact.leader:
+            self.watch(leader)  # the reference that was dialled is another one
+        contact.leader = leader
+        contact.found.set()
+        for job in list(contact.jobs.values()):
+            if is_new and job.may_run and not job.opened.repeatable and not job.opened.durable:
+                error = describe(OutcomeUnknown(job.opened.flow))
+                self._on_job(job, JobEnded(job.opened.id, "failed", error=error))
+                continue
+            if is_new and job.may_run:
+                job.opened = replace(job.opened, seen=True)
+            job.may_run = True
+            if job.opened.durable and (job.accepted.is_set() or not job.opened.flow):
+                leader.tell(FollowJob(job.opened.id), self.ref)
+                if job.is_cancelled:
+                    leader.tell(CancelJob(job.opened.id), self.ref)
+                continue
+            leader.tell(job.opened, self.ref)
+            for piece in job.unfinished_input():
+                leader.tell(piece, self.ref)

@@ -1,0 +1,218 @@
+"""A coordinator: takes jobs, and spreads their tasks over workers."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors.metrics import read_system
+from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.distributed.backends import BackendActor, FlowCode, cluster_at, connect
+from holon_actors.distributed.client.client_actor import ClientActor, Contact
+from holon_actors.distributed.client.verbs import JobVerbs
+from holon_actors.distributed.coordinator.coordinator_actor import (
+    ACTOR_NAME,
+    CoordinatorActor,
+    Drain,
+    Lead,
+)
+from holon_actors.distributed.coordinator.job_runner import JobRunner
+from holon_actors.distributed.coordinator.job_store import JobStore, MemoryJobStore
+from holon_actors.distributed.coordinator.metrics import METRICS, read_coordinator
+from holon_actors.distributed.coordinator.replicated_store import Consensus, ReplicatedStore
+from holon_actors.distributed.peer_link import checked_urls, is_protected
+from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
+from holon_actors.errors import ConfigError
+from holon_actors.mesh.balancing import StrategyName
+from holon_actors.metric_values import Readings
+from holon_actors.serving.life import Lifecycle
+
+if TYPE_CHECKING:
+    from holon_transports.security import Curve
+
+__all__ = ["Coordinator"]
+
+DRAIN_S = 30.0
+
+
+class Coordinator(Lifecycle, JobVerbs):
+    """Runs flows on workers, from the begin of `async with Coordinator(...)` to its end.
+
+    - `workers`: addresses of workers to dial; `nodes` is the same. Others dial in, if `bind` is
+      given.
+    - `bind`: where workers and clients reach this coordinator.
+    - `backend`: the address of a Dask or Ray cluster to use instead of workers:
+      `dask://HOST:8786`, `ray://auto` or `ray://HOST:10001`.
+    - `strategy`: who gets the next tasks: "least-loaded", "round-robin", "random" or
+      "consistent-hash".
+    - `settings`: how tasks are spread, see `SchedulingSettings`.
+    - `advertise`, `security`, `insecure`, `heartbeat`, `name`: as for `ActorSystem`.
+    - `system`: an actor system to use, instead of one of the coordinator's own.
+    """
+
+    def __init__(
+        self,
+        workers: Sequence[str] = (),
+        *,
+        nodes: Sequence[str] = (),
+        bind: str | None = None,
+        strategy: StrategyName = "least-loaded",
+        settings: SchedulingSettings | None = None,
+        advertise: str | None = None,
+        security: Curve | None = None,
+        insecure: bool = False,
+        heartbeat: float = 1.0,
+        name: str = "coordinator",
+        consensus: Consensus | None = None,
+        backend: str | None = None,
+        system: ActorSystem | None = None,
+    ) -> None:
+        protected = is_protected(system, security, insecure)
+        self._workers = tuple(
+            url for urls in (workers, nodes) for url in checked_urls(urls, protected=protected)
+        )
+        if backend is not None and (self._workers or consensus is not None or bind is not None):
+            raise ConfigError("Coordinator(backend=...): without workers=, bind= and consensus=")
+        self._cluster = None if backend is None else cluster_at(backend)
+        if backend is None and not self._workers and bind is None and system is None:
+            raise ConfigError("Coordinator(...): workers= to dial, or bind= for workers to dial in")
+        self._own_system = system is None
+        self.system = system or ActorSystem(
+            name,
+            bind=bind,
+            advertise=advertise,
+            security=security,
+            insecure=insecure,
+            heartbeat=heartbeat,
+        )
+        self._strategy = strategy
+        self._settings = settings or SchedulingSettings()
+        self._consensus = consensus
+        self._replicated: ReplicatedStore | None = None
+        self._store: JobStore = MemoryJobStore()
+        self._following: asyncio.Task[None] | None = None
+        self._actor: ActorRef[Any] | None = None
+        self._client: ActorRef[Any] | None = None
+        self._backend: ActorRef[Any] | None = None
+        self._contact = Contact(lambda: self.system.rng)
+        self._runner: JobRunner | None = None  # while this coordinator leads
+        self._draining = False
+
+    @property
+    def endpoint(self) -> str | None:
+        """Where workers and clients reach this coordinator, or None without `bind`."""
+        return None if self.system.endpoint is None else endpoint_url(self.system.endpoint)
+
+    @property
+    def ready(self) -> bool:
+        """True while a leading coordinator is known, this one or another, unless it drains."""
+        return self._contact.is_found and not self._draining
+
+    def metrics(self) -> str:
+        """Return the numbers of workers, jobs and tasks as Prometheus text, with the metrics of the
+        actor system.
+        """
+        readings = Readings()
+        self._read_metrics(readings)
+        found = read_system(self.system)
+        found.drop(*METRICS)
+        readings.take(found)
+        return readings.text()
+
+    def _read_metrics(self, readings: Readings) -> None:
+        read_coordinator(self._runner, readings)
+
+    def _make_runner(
+        self,
+        epoch: int,
+        tell: Callable[[ActorRef[Any], Any], None],
+        unreachable: Mapping[str, str],
+    ) -> JobRunner:
+        self._runner = JobRunner(
+            Scheduler(self._strategy, self._settings, rng=self.system.rng),
+            self._store,
+            epoch=epoch,
+            clock=self.system.loop.time,
+            wall=time.time,
+            settings=self._settings,
+            tell=tell,
+            unreachable=unreachable,
+        )
+        return self._runner
+
+    def _code_of(self, served: Any) -> FlowCode | None:
+        return None if self._cluster is None else FlowCode.of(served)
+
+    async def start(self) -> None:
+        """Dial the workers, and listen. Raises `NoWorkers` if the backend cannot be reached."""
+        if self._cluster is not None:
+            await connect(self._cluster)
+        self.system._metric_sources[self._read_metrics] = None
+        members = () if self._consensus is None else tuple(self._consensus.members)
+        self._actor = self.system.spawn(
+            *(CoordinatorActor, self._make_runner, self._workers, members),
+            name=ACTOR_NAME if self._cluster is None else None,  # other nodes use no backend
+        )
+        if self._cluster is not None:
+            self._backend = self.system.spawn(BackendActor, self._cluster, self._actor)
+        others: tuple[str, ...] = ()
+        if self._consensus is None:
+            self._actor.tell(Lead(1))
+        else:
+            store = self._store = self._replicated = ReplicatedStore(
+                self._consensus, self._own_url, self.system
+            )
+            others = store.others
+            await store.start()
+            following = store.follow_lead(self._lead)
+            self._following = self.system.loop.create_task(following)
+        self._client = self.system.spawn(ClientActor, self._contact, others, self._actor)
+
+    def _lead(self, epoch: int | None) -> None:
+        if epoch is None:
+            self._runner = None
+        assert self._actor is not None
+        self._actor.tell(Lead(epoch))
+
+    async def drain(self, timeout: float = DRAIN_S) -> int:
+        """Take no new jobs, and wait for those under way, for `timeout` seconds at most. Returns
+        the number of jobs that are not done. With `consensus` the other coordinators go on with
+        all jobs, and there is nothing to wait for.
+        """
+        self._draining = True
+        if self._consensus is not None or self._actor is None:
+            return 0
+        done = asyncio.Event()
+        self._actor.tell(Drain(done))
+        try:
+            async with asyncio.timeout(timeout):
+                await done.wait()
+        except TimeoutError:
+            return 0 if self._runner is None else len(self._runner.jobs)
+        return 0
+
+    @property
+    def _own_url(self) -> str:
+        """The address by which the other coordinators know this one."""
+        if self.system.endpoint is None:
+            raise ConfigError("Coordinator(consensus=...): needs bind=")
+        return endpoint_url(self.system.endpoint)
+
+    async def stop(self) -> None:
+        """End. Jobs that were not done end too."""
+        self._contact.stop()
+        self.system._metric_sources.pop(self._read_metrics, None)
+        if self._following is not None:
+            self._following.cancel()
+        if self._replicated is not None:
+            await self._replicated.stop()
+        for actor in (self._client, self._actor, self._backend):
+            if actor is not None:
+                actor.stop()
+        if self._own_system:
+            await self.system.shutdown()
+        if self._cluster is not None:
+            await self._cluster.close()

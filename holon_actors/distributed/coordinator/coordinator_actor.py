@@ -1,0 +1,209 @@
+"""The actor `/user/coordinator`: takes jobs from clients and gives their tasks to workers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from holon_actors.actors import Actor, ActorRef, Terminated
+from holon_actors.distributed.coordinator.job_runner import JobRunner
+from holon_actors.distributed.kept import KeptSent, ReadKept
+from holon_actors.distributed.messages import (
+    AddInput,
+    BatchCrashed,
+    BatchDone,
+    BatchRefused,
+    CancelJob,
+    ClientHello,
+    CoordinatorAddresses,
+    Enlist,
+    FollowJob,
+    Leading,
+    OpenJob,
+    WorkerLeaving,
+    WorkerReady,
+)
+from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
+from holon_actors.distributed.reports import DescribeJob, DescribeJobs, NotLeading
+
+__all__ = ["ACTOR_NAME", "CoordinatorActor", "Drain", "Lead"]
+
+ACTOR_NAME = "coordinator"
+WORKER = "worker"
+TICK_S = 0.2
+
+_OF_WORKERS = (BatchDone, BatchRefused, BatchCrashed, KeptSent, WorkerLeaving, WorkerReady)
+
+Tell = Callable[[ActorRef[Any], Any], None]
+MakeRunner = Callable[[int, Tell, Mapping[str, str]], JobRunner]
+
+
+@dataclass(frozen=True, slots=True)
+class Lead:
+    """This coordinator leads from now on, or no longer if there is no epoch. No message for the
+    wire.
+    """
+
+    epoch: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Drain:
+    """Take no new jobs, and set `done` once there are none. No message for the wire."""
+
+    done: asyncio.Event
+
+
+class _Tick:
+    """A timer message."""
+
+
+class CoordinatorActor(Actor):
+    """Knows the workers and the clients, and has a `JobRunner` while it leads."""
+
+    def __init__(
+        self, make_runner: MakeRunner, workers: Sequence[str], members: Sequence[str] = ()
+    ) -> None:
+        self._make_runner = make_runner
+        self._urls = workers
+        self._members = list(members)  # all coordinators, if there are several
+        self._epoch = 0
+        self._runner: JobRunner | None = None
+        self._workers: dict[ActorRef[Any], WorkerReady] = {}
+        self._clients: dict[ActorRef[Any], None] = {}
+        self.unreachable: dict[str, str] = {}  # workers that are dialled, with the reason
+        self._drained: asyncio.Event | None = None  # during a drain
+
+    def started(self) -> None:
+        """Dial the workers that are known."""
+        for url in self._urls:
+            self.spawn(PeerLink, url, WORKER)
+        self.schedule(TICK_S, _Tick(), every=TICK_S)
+
+    def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        """Take in what workers and clients say."""
+        match message:
+            case _ if sender is not None and isinstance(message, _OF_WORKERS):
+                self._on_worker(message, sender)
+            case ClientHello() if sender is not None:
+                self._welcome(sender)
+            case Linked() | NotLinked():
+                self._on_link(message)
+            case Terminated(ref=ref):
+                self._on_end(ref)
+            case Lead(epoch=epoch):
+                self._lead(epoch)
+            case Drain(done=done):
+                self._drain(done)
+            case _Tick():
+                if self._runner is not None:
+                    self._runner.tick()
+            case DescribeJob() | DescribeJobs() | ReadKept():
+                self._on_question(message)
+            case _ if self._runner is not None and sender is not None:
+                self._on_client(self._runner, message, sender)
+            case _:
+                self.unhandled(message)
+        self._go_on()
+
+    def _welcome(self, client: ActorRef[Any]) -> None:
+        self._clients[client] = None
+        self.watch(client)
+        if self._members:
+            client.tell(CoordinatorAddresses(self._members), self.ref)
+        if self._runner is not None:
+            client.tell(Leading(self._epoch), self.ref)
+
+    def _go_on(self) -> None:
+        """Send tasks to workers that have room, and end a drain once nothing is left to do."""
+        if self._runner is not None:
+            self._runner.assign()
+        if self._drained is not None and not (self._runner and self._runner.jobs):
+            self._drained.set()
+
+    def _drain(self, done: asyncio.Event) -> None:
+        self._drained = done
+        if self._runner is not None:
+            self._runner.is_draining = True
+
+    def _on_question(self, message: DescribeJob | DescribeJobs | ReadKept) -> None:
+        runner = self._runner
+        match message:
+            case _ if runner is None:
+                self.reply(NotLeading())
+            case DescribeJob(job=job):
+                self.reply(runner.reports.details(job))
+            case DescribeJobs(most=most):
+                self.reply(runner.reports.newest(most))
+            case ReadKept():
+                runner.kept.read(message, self.defer_reply().send)
+
+    def _on_link(self, message: Linked | NotLinked) -> None:
+        if isinstance(message, NotLinked):
+            self.unreachable[message.url] = message.reason
+            return
+        self.unreachable.pop(message.url, None)
+        # Workers are known before this coordinator leads, so that it can go on at once.
+        message.ref.tell(Enlist(0 if self._runner is None else self._epoch), self.ref)
+
+    def _on_worker(self, message: Any, sender: ActorRef[Any]) -> None:
+        if isinstance(message, WorkerReady):
+            if sender not in self._workers:
+                self.watch(sender)
+            self._workers[sender] = message
+        elif isinstance(message, WorkerLeaving):
+            self._workers.pop(sender, None)
+        runner = self._runner
+        if runner is None:
+            return
+        match message:
+            case BatchDone():
+                runner.on_done(message)
+            case KeptSent():
+                runner.kept.on_sent(message)
+            case BatchRefused():
+                runner.on_refused(message)
+            case BatchCrashed():
+                runner.on_crashed(message)
+            case WorkerReady():
+                runner.add_worker(sender, message)
+            case WorkerLeaving():
+                runner.drain_worker(sender)
+
+    def _on_client(self, runner: JobRunner, message: Any, sender: ActorRef[Any]) -> None:
+        match message:
+            case OpenJob():
+                runner.open(message, sender)
+            case AddInput():
+                runner.add_input(message, sender)
+            case FollowJob(job=job):
+                runner.follow(job, sender)
+            case CancelJob(job=job, withdrawn=withdrawn):
+                runner.cancel(job, sender if withdrawn else None)
+            case _:
+                self.unhandled(message)
+
+    def _on_end(self, ref: ActorRef[Any]) -> None:
+        self._workers.pop(ref, None)
+        self._clients.pop(ref, None)
+        if self._runner is not None:
+            self._runner.lose_worker(ref)
+            self._runner.lose_client(ref)
+
+    def _lead(self, epoch: int | None) -> None:
+        if epoch is None:
+            self._runner = None
+            return
+        self._epoch = epoch
+        self._runner = runner = self._make_runner(epoch, self._send, self.unreachable)
+        for worker, ready in self._workers.items():
+            worker.tell(Enlist(epoch), self.ref)
+            runner.add_worker(worker, ready)
+        runner.resume()
+        for client in self._clients:
+            client.tell(Leading(epoch), self.ref)
+
+    def _send(self, ref: ActorRef[Any], message: Any) -> None:
+        ref.tell(message, self.ref)

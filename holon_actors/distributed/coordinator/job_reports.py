@@ -1,0 +1,102 @@
+"""Describes the jobs of a coordinator that leads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from heapq import nlargest
+from operator import attrgetter
+from typing import Any
+
+from holon_actors.distributed.coordinator.job_store import JobStore
+from holon_actors.distributed.coordinator.job_table import StoredJob
+from holon_actors.distributed.coordinator.running_job import RunningJob
+from holon_actors.distributed.reports import JobDetails, JobInfo, JobTrace
+from holon_actors.distributed.scheduling import Scheduler
+
+__all__ = ["JobReports"]
+
+
+class JobReports:
+    """Answers questions about jobs: those that run, and durable ones that have ended."""
+
+    def __init__(
+        self,
+        jobs: Mapping[str, RunningJob],
+        store: JobStore,
+        scheduler: Scheduler,
+        clock: Callable[[], float],
+        wall: Callable[[], float],
+    ) -> None:
+        self._jobs = jobs
+        self._store = store
+        self._scheduler = scheduler
+        self._clock = clock
+        self._wall = wall
+
+    def newest(self, most: int) -> list[JobInfo]:
+        """Return the newest jobs, the newest first."""
+        shift_s = self._wall() - self._clock()
+        ended = [job for job in self._store.table.jobs.values() if job.status != "running"]
+        running = nlargest(most, self._jobs.values(), key=attrgetter("opened_at"))
+        infos = [self._of_running(job, shift_s) for job in running]
+        infos += map(_of_stored, nlargest(most, ended, key=attrgetter("accepted_at")))
+        return nlargest(most, infos, key=attrgetter("accepted_at"))
+
+    def details(self, job_id: str) -> JobDetails | None:
+        """Return all that is known of a job."""
+        job = self._jobs.get(job_id)
+        if job is not None:
+            info = self._of_running(job, self._wall() - self._clock())
+            log = [] if job.times is None else list(job.times.log)
+            return JobDetails(info, self.trace(job), log)
+        stored = self._store.table.jobs.get(job_id)
+        if stored is None:
+            return None
+        trace = stored.trace or JobTrace(0.0, 0.0, 0.0, 0, [])
+        return JobDetails(_of_stored(stored), trace, stored.log)
+
+    def trace(self, job: RunningJob) -> JobTrace:
+        """Return where the time of a job has gone until now."""
+        if job.times is None:
+            return JobTrace(self._clock() - job.opened_at, 0.0, 0.0, 0, [])
+        return job.times.trace(job.opened_at, self._retries(job))
+
+    def _retries(self, job: RunningJob) -> int:
+        tasks = self._scheduler.jobs.get(job.opened.id)
+        return 0 if tasks is None else tasks.retried
+
+    def _of_running(self, job: RunningJob, shift_s: float) -> JobInfo:
+        opened = job.opened
+        stored = self._store.table.jobs.get(opened.id)
+        return JobInfo(
+            id=opened.id,
+            flow=opened.flow,
+            status="running",
+            done=job.told,
+            total=job.input.total,
+            priority=opened.priority,
+            durable=opened.durable,
+            accepted_at=stored.accepted_at if stored else job.opened_at + shift_s,
+            retries=self._retries(job),
+        )
+
+
+def _text_of(described: list[Any]) -> str:
+    _, type_name, text, *_ = described
+    return f"{type_name.rpartition('.')[2]}: {text}"
+
+
+def _of_stored(job: StoredJob) -> JobInfo:
+    return JobInfo(
+        id=job.opened.id,
+        flow=job.opened.flow,
+        status=job.status,
+        done=job.done.count,
+        total=job.total,
+        priority=job.opened.priority,
+        durable=True,
+        accepted_at=job.accepted_at,
+        finished_at=job.finished_at,
+        retries=0 if job.trace is None else job.trace.retries,
+        error="" if job.error is None else _text_of(job.error),
+    )

@@ -1,0 +1,35 @@
+"""Where a coordinator keeps durable jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from holon_actors.distributed.coordinator.job_table import Change, JobTable
+
+__all__ = ["JobStore", "MemoryJobStore"]
+
+
+class JobStore(Protocol):
+    """Keeps the job table. A change counts once it is committed."""
+
+    @property
+    def table(self) -> JobTable: ...
+
+    def commit(self, change: Any, then: Callable[[BaseException | None], None]) -> None:
+        """Change the table, and call `then` afterwards, at once or later, with the error if it
+        could not be done. Changes are made in the order in which they are given.
+        """
+        ...
+
+
+class MemoryJobStore:
+    """Keeps jobs as long as the coordinator lives."""
+
+    def __init__(self) -> None:
+        self.table = JobTable()
+
+    def commit(self, change: Any, then: Callable[[BaseException | None], None]) -> None:
+        """Change the table."""
+        self.table.apply(Change(1, change))
+        then(None)

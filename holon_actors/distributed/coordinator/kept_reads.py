@@ -1,0 +1,84 @@
+"""Fetches results that are at workers, for clients that read them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from holon_actors.distributed.coordinator.crew import Crew
+from holon_actors.distributed.coordinator.job_store import JobStore
+from holon_actors.distributed.coordinator.job_table import ResultsLost, StoredJob
+from holon_actors.distributed.kept import DropKept, KeptSent, ReadKept, SendKept
+from holon_actors.distributed.packed import Packed
+
+__all__ = ["KeptReads"]
+
+Answer = Callable[[Packed | None], None]
+
+
+@dataclass(slots=True)
+class _Read:
+    job: str
+    worker: str
+    answers: list[Answer] = field(default_factory=list)
+
+
+class KeptReads:
+    """The results that workers were asked for. `run_again` gets the id of a job that has lost
+    some.
+    """
+
+    def __init__(self, store: JobStore, crew: Crew, run_again: Callable[[str], None]) -> None:
+        self._store = store
+        self._crew = crew
+        self._run_again = run_again
+        self._reads: dict[str, _Read] = {}  # by key
+
+    def read(self, wanted: ReadKept, answer: Answer) -> None:
+        """Ask the worker for a result. `answer` gets None if it is lost, once the job runs."""
+        stored = self._store.table.jobs.get(wanted.job)
+        results = [] if stored is None else stored.results
+        part = next((each for each in results if each.start == wanted.start and each.kept), None)
+        if part is None:
+            answer(None)  # somebody has found out before
+            return
+        read = self._reads.get(part.kept)
+        if read is None:
+            read = self._reads[part.kept] = _Read(wanted.job, part.worker)
+            if not self._crew.send(part.worker, SendKept(part.kept)):
+                read.answers.append(answer)
+                self.on_sent(KeptSent(part.kept, None))
+                return
+        read.answers.append(answer)
+
+    def on_sent(self, sent: KeptSent) -> None:
+        """Pass on a result, or run its tasks again."""
+        read = self._reads.pop(sent.key, None)
+        if read is None:
+            return
+        if sent.results is not None:
+            for answer in read.answers:
+                answer(sent.results)
+            return
+
+        def lost(error: BaseException | None) -> None:
+            if error is None:
+                self._run_again(read.job)
+            for answer in read.answers:
+                answer(None)
+
+        self._store.commit(ResultsLost(read.job, read.worker), lost)
+
+    def lose_worker(self, name: str) -> None:
+        """Take in that a worker has ended."""
+        for key in [key for key, read in self._reads.items() if read.worker == name]:
+            self.on_sent(KeptSent(key, None))
+
+    def drop(self, job: StoredJob) -> None:
+        """Let workers forget the results of a job."""
+        keys: dict[str, list[str]] = {}
+        for each in job.results:
+            if each.kept:
+                keys.setdefault(each.worker, []).append(each.kept)
+        for worker, kept in keys.items():
+            self._crew.send(worker, DropKept(kept))

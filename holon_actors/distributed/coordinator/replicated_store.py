@@ -1,0 +1,165 @@
+"""Keeps the job table in a Raft group, whose members are the coordinators."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.remote.endpoints import named_peer
+from holon_actors.distributed.consensus import (
+    EventsLost,
+    LeaderChanged,
+    NoLeader,
+    OutcomeUnknown,
+    ProposalTooLarge,
+    RaftError,
+    RaftGroup,
+    RaftSettings,
+)
+from holon_actors.distributed.coordinator.job_machine import JobMachine
+from holon_actors.distributed.coordinator.job_table import Change, JobAccepted, JobTable
+from holon_actors.distributed.errors import InputTooLarge, JobNotKept
+from holon_actors.errors import ConfigError
+from holon_actors.mesh.discovery.node_facts import with_peer
+from holon_actors.storage import Disk
+
+__all__ = ["Consensus", "ReplicatedStore"]
+
+GROUP = "jobs"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Consensus:
+    """Lets several coordinators hold their jobs together, so that any of them may die.
+
+    `members` are the addresses of all coordinators, this one among them, and `data_dir` is a folder
+    of this one's own. The actor systems of all coordinators have the same name, or their addresses
+    contain it: "tcp://127.0.0.1:7400?peer=NAME". With `join` this one waits to be added to a group
+    that is there, in the place of one that has lost its folder.
+    """
+
+    members: Sequence[str]
+    data_dir: str | Path | None = None
+    join: bool = False
+    settings: RaftSettings | None = None
+    disk: Disk | None = None  # instead of `data_dir`, in simulations
+
+
+class ReplicatedStore:
+    """A `JobStore` whose changes are committed by a majority of the coordinators."""
+
+    def __init__(self, consensus: Consensus, own: str, system: ActorSystem) -> None:
+        named = [
+            url if named_peer(url) else with_peer(url, system.name) for url in consensus.members
+        ]
+        addresses = {_name_of(url): url for url in named}
+        self._own = _name_of(own)
+        if self._own not in addresses:
+            listed = ", ".join(consensus.members)
+            raise ConfigError(f"Consensus(members=...): {own} is not among {listed}")
+        self.others = tuple(url for name, url in addresses.items() if name != self._own)
+        self._machine = JobMachine()
+        self._system = system
+        self._group = RaftGroup(
+            self._own,
+            addresses,
+            self._machine,
+            consensus.data_dir,
+            group=GROUP,
+            join=consensus.join,
+            settings=consensus.settings,
+            disk=consensus.disk,
+            system=system,
+        )
+        self._epoch = 0
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    def table(self) -> JobTable:
+        """The jobs, as far as this member knows."""
+        return self._machine.table
+
+    async def start(self) -> None:
+        """Start the member of the group."""
+        await self._group.start()
+
+    async def stop(self) -> None:
+        """Stop the member."""
+        for task in self._tasks:
+            task.cancel()
+        await self._group.close()
+
+    async def follow_lead(self, lead: Callable[[int | None], None]) -> None:
+        """Call `lead` with an epoch whenever this member begins to lead, and with None when it does
+        no longer. Returns when the member is out of service.
+        """
+        async with self._group.watch() as events:
+            await self._begin_lead(lead)
+            async for event in events:
+                if isinstance(event, LeaderChanged | EventsLost) and not self._leads(self._epoch):
+                    lead(None)
+                    await self._begin_lead(lead)
+        lead(None)
+
+    def _leads(self, term: int) -> bool:
+        return self._group.leader == self._own and self._group.status().term == term
+
+    async def _begin_lead(self, lead: Callable[[int | None], None]) -> None:
+        """Lead, if this member was elected. The table then has all changes of earlier leaders."""
+        term = self._group.status().term
+        while self._leads(term):
+            try:
+                counts = await self._group.propose(Change(term))
+            except (NoLeader, OutcomeUnknown):
+                continue  # as long as it leads nobody else will
+            except RaftError:
+                return
+            if counts and self._leads(term):
+                self._epoch = term
+                lead(term)
+            return
+
+    def commit(self, change: Any, then: Callable[[BaseException | None], None]) -> None:
+        """Have the group make a change."""
+        proposing = self._propose(Change(self._epoch, change), then)
+        task = self._system.loop.create_task(proposing)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _propose(self, change: Change, then: Callable[[BaseException | None], None]) -> None:
+        try:
+            counts = await self._settled(change)
+        except ProposalTooLarge as error:
+            made = change.change
+            what = f"job of flow {made.job.flow!r}" if isinstance(made, JobAccepted) else "task"
+            text = f"{what}: {error}; pass a path or an address that all workers can read"
+            then(InputTooLarge(text))
+        except (NoLeader, OutcomeUnknown) as error:
+            then(JobNotKept(str(error)))
+        except Exception as error:  # noqa: BLE001  # whatever it is, the caller has to know
+            then(error)
+        else:
+            then(None if counts else JobNotKept("another coordinator leads"))
+
+    async def _settled(self, change: Change) -> Any:
+        """Propose a change until it is known what became of it. To make one twice does no harm.
+
+        A majority may be out of reach for longer than a proposal waits, while this member goes on
+        leading. The job would then wait for a result that no worker sends again.
+        """
+        while True:
+            try:
+                return await self._group.propose(change)
+            except (NoLeader, OutcomeUnknown):
+                if not self._leads(change.epoch):
+                    raise
+
+
+def _name_of(url: str) -> str:
+    """Return the name of a member, which is the same for all of them."""
+    return re.sub(r"[^A-Za-z0-9.-]+", "-", url.partition("://")[2].partition("?")[0]).strip("-")

@@ -1,0 +1,45 @@
+"""Which ended jobs are forgotten, so that the memory of coordinators stays bounded."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+
+from holon_actors.distributed.coordinator.job_table import StoredJob
+from holon_actors.distributed.packed import size_of
+from holon_actors.distributed.scheduling import SchedulingSettings
+
+__all__ = ["Retention"]
+
+
+class Retention:
+    """Knows the jobs that have ended, in the order of their ends.
+
+    The last one is kept for its whole time, however large its results are.
+    """
+
+    def __init__(self, settings: SchedulingSettings, jobs: Iterable[StoredJob]) -> None:
+        self._settings = settings
+        self._ended: deque[tuple[float, str, int]] = deque()  # when, id, and size in bytes
+        self._bytes = 0
+        ended = [job for job in jobs if job.finished_at is not None]
+        for job in sorted(ended, key=lambda job: job.finished_at or 0.0):
+            self.add(job)
+
+    def add(self, job: StoredJob) -> None:
+        """Take in that a job has ended."""
+        size = sum(size_of(each.results) for each in job.results if each.results is not None)
+        self._bytes += size
+        self._ended.append((job.finished_at or 0.0, job.opened.id, size))
+
+    def due(self, now: float) -> Iterator[tuple[str, float]]:
+        """Remove and yield the jobs to forget, with their ends. Times are in seconds since 1970."""
+        settings, ended = self._settings, self._ended
+        while ended:
+            at, job_id, size = ended[0]
+            too_many = len(ended) > settings.keep_max or self._bytes > settings.keep_bytes_max
+            if now - at < settings.keep and not (too_many and len(ended) > 1):
+                return
+            ended.popleft()
+            self._bytes -= size
+            yield job_id, at

@@ -1,0 +1,76 @@
+"""Large results that stay at their worker until a client reads them.
+
+So they pass neither through the job table nor through its Raft group. If a worker has ended, or has
+dropped a result for want of memory, the tasks run again once somebody asks for it.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable
+
+from holon_actors.actors import message
+from holon_actors.distributed.packed import Packed, size_of
+
+__all__ = ["DropKept", "KeptResults", "KeptSent", "ReadKept", "SendKept"]
+
+KEPT_BYTES_MAX = 2**30
+
+
+@message(name="holon.work.ReadKept")
+class ReadKept:
+    """A client asks the coordinator for a result that is at a worker. Answered with `Packed`, or
+    with None if it is lost: then the job runs again, and has to be followed anew.
+    """
+
+    job: str
+    start: int
+
+
+@message(name="holon.work.SendKept")
+class SendKept:
+    """The coordinator asks the worker. Answered with `KeptSent`."""
+
+    key: str
+
+
+@message(name="holon.work.KeptSent")
+class KeptSent:
+    """A result, or None if the worker does not have it."""
+
+    key: str
+    results: Packed | None
+
+
+@message(name="holon.work.DropKept")
+class DropKept:
+    """Nobody needs these results any more."""
+
+    keys: list[str]
+
+
+class KeptResults:
+    """The results that a worker keeps. The oldest give way if there are too many."""
+
+    def __init__(self, bytes_max: int = KEPT_BYTES_MAX) -> None:
+        self._bytes_max = bytes_max
+        self._results: OrderedDict[str, Packed] = OrderedDict()
+        self._bytes = 0
+
+    def keep(self, key: str, results: Packed) -> None:
+        """Keep a result."""
+        self._results[key] = results
+        self._bytes += size_of(results)
+        while self._bytes > self._bytes_max and len(self._results) > 1:
+            self.drop([next(iter(self._results))])
+
+    def get(self, key: str) -> Packed | None:
+        """Return a result, or None if it is not here."""
+        return self._results.get(key)
+
+    def drop(self, keys: Iterable[str]) -> None:
+        """Forget results."""
+        for key in keys:
+            results = self._results.pop(key, None)
+            if results is not None:
+                self._bytes -= size_of(results)

@@ -1,0 +1,254 @@
+"""What workers, coordinators and clients tell each other. Fields may be added, with defaults.
+
+Inputs and results travel as `Packed`: coordinators do not read them.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holon_actors.actors import message
+from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.reports import LogLine
+
+__all__ = [
+    "AddInput",
+    "BatchCrashed",
+    "BatchDone",
+    "BatchRefused",
+    "CancelBatch",
+    "CancelJob",
+    "ClientHello",
+    "CoordinatorAddresses",
+    "Enlist",
+    "FollowJob",
+    "InputPiece",
+    "JobEnded",
+    "JobOpened",
+    "Leading",
+    "OpenJob",
+    "Results",
+    "RunBatch",
+    "WorkerLeaving",
+    "WorkerReady",
+]
+
+# --- between a coordinator and its workers ---
+
+
+@message(name="holon.work.Enlist")
+class Enlist:
+    """A coordinator asks a worker to take its tasks. Answered with `WorkerReady`.
+
+    Work of a lower epoch ends: its coordinator leads no longer.
+    """
+
+    epoch: int
+
+
+@message(name="holon.work.WorkerReady")
+class WorkerReady:
+    """A worker takes tasks from now on, or serves other flows than before."""
+
+    name: str
+    slots: int  # batches at a time
+    flows: list[list[Any]]  # name, version, and whether a task may run twice
+    release: str = ""  # of Holon
+
+
+@message(name="holon.work.WorkerLeaving")
+class WorkerLeaving:
+    """A worker finishes what it has, and takes no more."""
+
+
+@message(name="holon.work.InputPiece")
+class InputPiece:
+    """Input of tasks in a row: a list with an item for each, or a slice with an element for each.
+    Of the decoded value only the part from `first` to `last` is meant.
+    """
+
+    value: Packed
+    first: int
+    last: int
+
+
+@message(name="holon.work.RunBatch")
+class RunBatch:
+    """Run a flow on each of some items, or once on a slice. Answered with `BatchDone`, once or
+    more, or with `BatchRefused`.
+    """
+
+    epoch: int
+    lease: int
+    flow: str
+    version: str | None
+    start: int  # the number of the first task
+    stop: int
+    input: list[InputPiece]
+    slice_of: str | None = None  # the parameter that gets the slice
+    others: Packed | None = None  # the values of the other parameters, for a slice
+    timeout_s: float | None = None  # for the whole job
+    trace: str = ""
+    trace_state: str = ""
+    context: dict[str, Any] | None = None
+    keep_above: int | None = None  # larger results stay at the worker, in bytes
+    plain: bool = False  # results without the classes of the flow
+    code: Any = None  # a `FlowCode`, for a backend
+    baggage: str = ""
+
+
+@message(name="holon.work.CancelBatch")
+class CancelBatch:
+    """Nobody needs the rest of a batch."""
+
+    lease: int
+
+
+@message(name="holon.work.BatchDone")
+class BatchDone:
+    """Results of tasks in a row. The last ones of a batch come with the time that it took."""
+
+    lease: int
+    start: int
+    stop: int
+    results: Packed | None  # a list with a result for each task, or that of the slice
+    error: list[Any] | None = None  # of task `stop`, described; later ones have not run
+    took_s: float | None = None
+    log: list[LogLine] | None = None  # of the tasks since the last message
+    kept: str = ""  # the key of results that stay at the worker
+
+
+@message(name="holon.work.BatchCrashed")
+class BatchCrashed:
+    """The rest of a batch has ended the process that ran it. The worker itself goes on."""
+
+    lease: int
+    reason: str
+
+
+@message(name="holon.work.BatchRefused")
+class BatchRefused:
+    """The worker has not begun the rest of a batch: it is full, about to end, or lacks the flow."""
+
+    lease: int
+    reason: str
+    retry_after_s: float = 0.0
+
+
+# --- between a coordinator and its clients ---
+
+
+@message(name="holon.work.OpenJob")
+class OpenJob:
+    """Run a flow on much input, which follows as `AddInput`. Answered with `JobOpened` once the
+    job is accepted, or with `JobEnded`.
+    """
+
+    id: str
+    flow: str
+    version: str | None = None
+    slice_of: str | None = None
+    others: Packed | None = None
+    durable: bool = False  # it survives its client and coordinators, else it ends with its client
+    repeatable: bool = True  # its tasks may run twice
+    task_bytes: int = 0  # of input, about
+    priority: int = 0
+    timeout_s: float | None = None
+    hash_key: str | None = None
+    reduce: str = ""  # the name of a function that joins the results
+    trace: str = ""
+    trace_state: str = ""
+    context: dict[str, Any] | None = None
+    plain: bool = False  # for clients that lack the classes of the results
+    # A `FlowCode`, for a backend. It is no message, so no other node can send code.
+    code: Any = None
+    # A coordinator that is gone had the job: its tasks may have run.
+    seen: bool = False
+    baggage: str = ""
+
+
+@message(name="holon.work.AddInput")
+class AddInput:
+    """Input of the tasks from `start`. After `complete` there is no more."""
+
+    job: str
+    start: int
+    stop: int
+    value: Packed | None = None
+    complete: bool = False
+
+
+@message(name="holon.work.JobOpened")
+class JobOpened:
+    """A job is accepted. One that is durable will be done even if this coordinator dies.
+
+    A client that asks with `FollowJob` is told how the job was opened, without input.
+    """
+
+    job: str
+    opened: OpenJob | None = None
+    total: int | None = None
+
+
+@message(name="holon.work.ClientHello")
+class ClientHello:
+    """A client wants to know when this coordinator leads. Answered with `Leading` as soon as it
+    does.
+    """
+
+
+@message(name="holon.work.Leading")
+class Leading:
+    """This coordinator leads. Of several that say so the one with the highest epoch is right."""
+
+    epoch: int
+
+
+@message(name="holon.work.CoordinatorAddresses")
+class CoordinatorAddresses:
+    """The addresses of all coordinators that hold the jobs together. A client may know only some of
+    them, and each may lead one day.
+    """
+
+    urls: list[str]
+
+
+@message(name="holon.work.FollowJob")
+class FollowJob:
+    """Tell the sender the results of a durable job, and its end."""
+
+    job: str
+
+
+@message(name="holon.work.CancelJob")
+class CancelJob:
+    """End a job without a result."""
+
+    job: str
+    withdrawn: bool = False  # only if it is this client's and was not accepted
+
+
+@message(name="holon.work.Results")
+class Results:
+    """Results of some tasks of a job. `fresh` has the ranges that no earlier message had."""
+
+    job: str
+    start: int
+    stop: int
+    fresh: list[tuple[int, int]]
+    results: Packed | None  # as in `BatchDone`
+    # How many tasks the coordinator would like to have at hand, so that no worker waits for input.
+    wanted: int = 0
+    is_kept: bool = False  # at the worker, see `ReadKept`
+
+
+@message(name="holon.work.JobEnded")
+class JobEnded:
+    """A job is done, failed or cancelled."""
+
+    job: str
+    status: str  # "done", "failed" or "cancelled"
+    total: int = 0
+    error: list[Any] | None = None  # described
+    task: int | None = None  # whose error it is
+    worker: str = ""

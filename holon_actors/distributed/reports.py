@@ -1,0 +1,95 @@
+"""What a coordinator tells about its jobs, for people and programs that look after them."""
+
+from __future__ import annotations
+
+from holon_actors.actors import message
+
+__all__ = [
+    "DescribeJob",
+    "DescribeJobs",
+    "JobDetails",
+    "JobInfo",
+    "JobTrace",
+    "LogLine",
+    "NotLeading",
+    "WorkerShare",
+]
+
+
+@message(name="holon.work.JobInfo")
+class JobInfo:
+    """A job of a coordinator. Times are seconds since 1970."""
+
+    id: str
+    flow: str
+    status: str  # "running", "done", "failed" or "cancelled"
+    done: int  # tasks
+    total: int | None  # None while the end of the input is unknown
+    priority: int = 0
+    durable: bool = False  # it was submitted; others end with their client
+    accepted_at: float = 0.0
+    finished_at: float | None = None
+    retries: int = 0  # tasks that were given to another worker, as theirs had died
+    error: str = ""
+
+
+@message(name="holon.work.WorkerShare")
+class WorkerShare:
+    """What one worker has done of a job."""
+
+    worker: str
+    tasks: int
+    running_s: float
+
+
+@message(name="holon.work.JobTrace")
+class JobTrace:
+    """Where the time of a job went, since the coordinator that leads has it.
+
+    `running_s` and `transfer_s` are sums over all batches, which run side by side.
+    """
+
+    queued_s: float  # until the first worker had a batch
+    running_s: float  # at workers
+    transfer_s: float  # on the way to workers and back
+    retries: int
+    workers: list[WorkerShare]  # the slowest first, by time for a task
+
+
+@message(name="holon.work.LogLine")
+class LogLine:
+    """A line that a task has logged."""
+
+    at: float  # seconds since 1970
+    level: str
+    logger: str
+    text: str
+    worker: str = ""
+
+
+@message(name="holon.work.JobDetails")
+class JobDetails:
+    """A job, where its time went, and the last lines that its tasks have logged."""
+
+    info: JobInfo
+    trace: JobTrace
+    log: list[LogLine]
+
+
+@message(name="holon.work.DescribeJobs")
+class DescribeJobs:
+    """Ask for the newest jobs. Answered with a list of `JobInfo`, the newest first."""
+
+    most: int = 1_000
+
+
+@message(name="holon.work.DescribeJob")
+class DescribeJob:
+    """Ask for one job. Answered with `JobDetails`, or None if no job has this id."""
+
+    job: str
+
+
+@message(name="holon.work.NotLeading")
+class NotLeading:
+    """Answers questions to a coordinator that does not lead (any more)."""

@@ -1,0 +1,139 @@
+"""The tasks of one job: which of them wait, and which are done.
+
+Tasks have numbers from 0. A map has one for each item, and several make a batch. Of a partition a
+task is an element, and a batch is the slice that one call of the flow gets.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from math import ceil
+from typing import TYPE_CHECKING
+
+from holon_actors.distributed.scheduling.deaths import Deaths
+from holon_actors.distributed.scheduling.settings import SchedulingSettings
+from holon_actors.distributed.scheduling.spans import Span, Spans
+
+if TYPE_CHECKING:
+    from holon_actors.distributed.scheduling.lease import Lease
+
+__all__ = ["FlowKey", "JobPlan", "JobTasks"]
+
+FlowKey = tuple[str, str | None]  # name and version
+
+_FIRST_SLICES = 32  # for each slot, until it is known how long an element takes
+_SUSPECT_SHARE = 16  # of a batch, after a worker has died with it
+_LAST_SHARE = 8  # of a usual batch: ever smaller ones would cost more than they spread
+_PACE_WEIGHT = 0.3  # of the last batch
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class JobPlan:
+    """What a scheduler needs to know of a job."""
+
+    id: str
+    flow: FlowKey
+    count: int | None = None  # None: the end is not known yet
+    partition: bool = False
+    repeatable: bool = True  # False: no task may run twice
+    priority: int = 0  # higher ones go first
+    hash_key: str | None = None
+    task_bytes: int = 0  # of input, about
+
+
+class JobTasks:
+    """The tasks of a job.
+
+    Invariant: a task waits, is suspect, is out on a lease or is done. Only a copy is out twice.
+    """
+
+    __slots__ = (
+        *("deaths", "done", "is_queued", "leases", "pace_s", "piece", "plan", "retried"),
+        *("suspects", "task_bytes", "waiting"),
+    )
+
+    def __init__(self, plan: JobPlan) -> None:
+        self.plan = plan
+        self.task_bytes = plan.task_bytes  # the most that was seen
+        self.piece = 1  # of a partition: tasks whose input travels together
+        self.waiting = Spans(((0, plan.count),) if plan.count else ())
+        self.suspects = Spans()  # have to run alone, as the next death is the last
+        self.done = Spans()
+        self.is_queued = False  # in the line of its flow
+        self.leases: dict[int, Lease] = {}
+        self.pace_s: float | None = None  # of a worker for one task
+        self.retried = 0
+        self.deaths = Deaths()
+
+    def take(self, slots: int, settings: SchedulingSettings) -> Span:
+        """Remove a batch from those that wait. `slots` is the number of calls that all workers
+        together run at a time.
+        """
+        start, stop = self.waiting.take(self._size(slots, settings))
+        if stop - start >= self.piece > 1:
+            whole = stop - stop % self.piece
+            self.waiting.add(whole, stop)
+            stop = whole
+        if not self.retried:
+            return start, stop
+        deaths, end = self.deaths.at(start)
+        most = max(1, (stop - start) // _SUSPECT_SHARE) if deaths else stop - start
+        kept = min(stop, end, start + most)
+        self.waiting.add(kept, stop)
+        return start, kept
+
+    def _size(self, slots: int, settings: SchedulingSettings) -> int:
+        waiting = self.waiting.count
+        if self.pace_s is None and self.plan.partition:
+            return self._within_bytes(waiting // (_FIRST_SLICES * slots), settings)
+        share = ceil(waiting / (2 * slots))  # so that all workers end at the same time
+        usual = self.usual_size(settings)
+        # At least a piece, unless it takes long: its input would go to several workers.
+        return min(max(share, usual // _LAST_SHARE, self.piece), usual)
+
+    def usual_size(self, settings: SchedulingSettings) -> int:
+        """Return how many tasks make a batch, if there are enough."""
+        if self.pace_s is None:
+            return 1
+        seconds = settings.slice if self.plan.partition else settings.batch
+        size = int(seconds / max(self.pace_s, 1e-9))
+        if not self.plan.partition:
+            size = min(size, settings.batch_max)
+        return self._within_bytes(size, settings)
+
+    def _within_bytes(self, size: int, settings: SchedulingSettings) -> int:
+        if self.task_bytes:
+            size = min(size, settings.batch_bytes_max // self.task_bytes)
+        return max(1, size)
+
+    def note_pace(self, tasks: int, took_s: float) -> None:
+        """Learn how long a task takes. It is measured where it ran."""
+        pace_s = took_s / tasks
+        if self.pace_s is None:
+            self.pace_s = pace_s
+        else:
+            self.pace_s += _PACE_WEIGHT * (pace_s - self.pace_s)
+
+    def put_back(self, start: int, stop: int, threshold: int) -> list[Span]:
+        """Let tasks wait again that are not done. Returns those that have ended `threshold`
+        workers, and are not tried again.
+        """
+        poison = []
+        for missing in self.done.missing(start, stop):
+            for span, deaths in self.deaths.parts(*missing):
+                if deaths < threshold - 1:
+                    self.waiting.add(*span)
+                    continue
+                self.waiting.remove(*span)  # a copy may have put it there
+                if deaths == threshold - 1:
+                    self.suspects.add(*span)
+                else:
+                    self.suspects.remove(*span)
+                    poison.append(span)
+        return poison
+
+    def note_death(self, start: int, stop: int) -> None:
+        """Count a worker that died while it had these tasks."""
+        for missing in self.done.missing(start, stop):
+            self.retried += missing[1] - missing[0]
+            self.deaths.note(*missing)

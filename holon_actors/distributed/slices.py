@@ -1,0 +1,106 @@
+"""Cuts data into slices, and joins slices and results."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+from io import BytesIO
+from itertools import chain
+from typing import Any
+
+from holon_actors.distributed.errors import NotPartitionable
+
+__all__ = ["check_partitionable", "join", "join_neighbours", "joining"]
+
+COPY_BYTES = 4 * 2**20  # at a time: a few milliseconds, or 30 if the memory was never used
+JOIN_BYTES = 2**20  # slices this large are worth a call of their own, without a copy
+
+
+def check_partitionable(data: Any, name: str) -> int:
+    """Return the number of elements. Raises `NotPartitionable`."""
+    try:
+        count = len(data)
+        data[0:0]  # a dict or a set has a length too
+    except (TypeError, KeyError, ValueError, AttributeError) as error:
+        raise NotPartitionable(
+            f"partition={name!r}: data of type {type(data).__name__} cannot be cut into slices; use"
+            " a list, a tuple, text, bytes or an array, or map() for single items"
+        ) from error
+    return count
+
+
+def join(parts: Sequence[Any]) -> Any:
+    """Return slices in a row as one: lists, tuples, text, bytes and numpy arrays."""
+    steps = joining(parts)
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            return end.value
+
+
+def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
+    """Join slices as `join` does, and yield after every few milliseconds of copying, so that an
+    event loop can turn in between.
+    """
+    if len(parts) == 1:
+        return parts[0]
+    first = parts[0]
+    if isinstance(first, str):
+        return "".join(parts)
+    if isinstance(first, bytes | bytearray | memoryview):
+        return (yield from _joining_bytes(parts))
+    if isinstance(first, tuple):
+        return tuple(chain.from_iterable(parts))
+    if type(first).__module__ == "numpy":
+        return (yield from _joining_arrays(parts))
+    return list(chain.from_iterable(parts))
+
+
+def _joining_bytes(parts: Sequence[Any]) -> Generator[None, None, bytes]:
+    joined, copied = BytesIO(), 0
+    for part in parts:
+        copied += joined.write(part)
+        if copied >= COPY_BYTES:
+            copied = 0
+            yield
+    return joined.getvalue()  # not copied
+
+
+def _joining_arrays(parts: Sequence[Any]) -> Generator[None, None, Any]:
+    import numpy as np  # noqa: PLC0415  # it is loaded, as there is an array
+
+    if sum(part.nbytes for part in parts) <= COPY_BYTES:
+        return np.concatenate(parts)
+    # This one has no elements, but the type of the whole. It fails for slices that do not fit.
+    like = np.concatenate([part[:0] for part in parts])
+    joined = np.empty((sum(map(len, parts)), *like.shape[1:]), like.dtype)
+    at = copied = 0
+    for part in parts:
+        joined[at : at + len(part)] = part
+        at += len(part)
+        copied += part.nbytes
+        if copied >= COPY_BYTES:
+            copied = 0
+            yield
+    return joined
+
+
+def join_neighbours(parts: Sequence[Any]) -> list[Any]:
+    """Join small slices in a row, and leave large ones as they are. Lists become one, as their
+    elements are not copied.
+    """
+    groups: list[list[Any]] = []
+    size = JOIN_BYTES
+    for part in parts:
+        more = _copied_bytes(part)
+        if size + more > JOIN_BYTES or not groups:
+            groups.append([])
+            size = 0
+        groups[-1].append(part)
+        size += more
+    return [join(group) for group in groups]
+
+
+def _copied_bytes(part: Any) -> int:
+    """Return how many bytes it takes to join a slice with others."""
+    return len(part) if isinstance(part, str | bytes) else int(getattr(part, "nbytes", 0))

@@ -1,0 +1,141 @@
+"""A worker: runs the tasks of coordinators."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.cgroups import available_cores
+from holon_actors.distributed.peer_link import checked_urls, is_protected
+from holon_actors.distributed.worker.worker_actor import (
+    ACTOR_NAME,
+    FlowsChanged,
+    Leave,
+    WorkerActor,
+)
+from holon_actors.errors import ConfigError
+from holon_actors.flows.schema import prepare_input
+from holon_actors.runtime import Engine
+from holon_actors.serving import Catalog, FlowServer
+from holon_actors.serving.catalog import Flows
+from holon_actors.serving.life import FlowServing
+
+if TYPE_CHECKING:
+    from holon_transports.security import Curve
+
+__all__ = ["Worker"]
+
+DRAIN_S = 30.0
+_TIMEOUT_S = 86_400.0  # of a batch without a time limit
+
+
+class Worker(FlowServing):
+    """Runs flows for coordinators, from the begin of `async with Worker(...)` to its end.
+
+    - `flows`: what it may run, by name or as a list. Nothing else runs here.
+    - `bind`: where coordinators reach it. Or `join`: the addresses of coordinators that it dials.
+    - `max_concurrency`: the number of tasks at a time; by default that of `engine`, or else the
+      number of cores.
+    - `engine`: runs the flows; by default one of the worker's own.
+    - `name`: tells workers apart in errors and reports; by default host and process.
+    - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
+    - `system`: an actor system to use, instead of one of the worker's own.
+    """
+
+    def __init__(
+        self,
+        *,
+        flows: Flows,
+        bind: str | None = None,
+        join: Sequence[str] = (),
+        max_concurrency: int | None = None,
+        engine: Engine | None = None,
+        name: str | None = None,
+        advertise: str | None = None,
+        security: Curve | None = None,
+        insecure: bool = False,
+        heartbeat: float = 1.0,
+        system: ActorSystem | None = None,
+    ) -> None:
+        if bind is None and not join and system is None:
+            raise ConfigError("Worker(...): bind= for coordinators to dial, or join= to dial them")
+        slots = max_concurrency or _slots_of(engine)
+        self.name = name or f"{socket.gethostname()}-{os.getpid()}"
+        self._catalog = Catalog(flows)
+        self._slots = slots
+        self._join = checked_urls(join, protected=is_protected(system, security, insecure))
+        self._engine = engine or Engine(max_concurrency=slots, queue_size=4 * slots)
+        self._own_system = system is None
+        self.system = system or ActorSystem(
+            "worker",
+            bind=bind,
+            advertise=advertise,
+            security=security,
+            insecure=insecure,
+            heartbeat=heartbeat,
+        )
+        self._actor: ActorRef[Any] | None = None
+
+    @property
+    def endpoint(self) -> str | None:
+        """Where coordinators reach the worker, or None if it dials them."""
+        return None if self.system.endpoint is None else endpoint_url(self.system.endpoint)
+
+    async def start(self) -> None:
+        """Take tasks from now on."""
+        await self._start_engine()
+        clock = self.system.loop.time
+        server = FlowServer(
+            self._catalog, self._engine, clock=clock, rng=self.system.rng, timeout=_TIMEOUT_S
+        )
+        self._actor = self.system.spawn(
+            WorkerActor, server, self.name, self._slots, self._join, name=ACTOR_NAME
+        )
+        self._begin(server)
+
+    async def register(
+        self,
+        name: str | None,
+        flow: Any,
+        *,
+        version: str | None = None,
+        tags: Iterable[str] | None = None,
+    ) -> None:
+        """Run a flow or function from now on. Raises `ConfigError` if this version is there
+        already, or an argument has the wrong type.
+        """
+        prepare_input(self._catalog.add(name, flow, version=version, tags=tags).flow)
+        self._tell(FlowsChanged())
+
+    async def unregister(self, name: str, version: str | None = None) -> None:
+        """Run a flow no more, in one version or in all. Batches under way go on. Raises
+        `FlowNotServed`.
+        """
+        self._catalog.remove(name, version)
+        self._tell(FlowsChanged())
+
+    def _tell(self, message: Any) -> None:
+        if self._actor is not None:
+            self._actor.tell(message)
+
+    async def _tell_end(self) -> None:
+        self._tell(Leave())
+
+    async def stop(self) -> None:
+        """Drain, and end."""
+        try:
+            await self.drain()
+        finally:
+            await self._end_engine()
+            if self._own_system:
+                await self.system.shutdown()
+            elif self._actor is not None:
+                self._actor.stop()
+
+
+def _slots_of(engine: Engine | None) -> int:
+    return max(1, int(available_cores())) if engine is None else engine.max_concurrency

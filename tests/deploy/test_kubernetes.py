@@ -1,0 +1,138 @@
+"""The manifests fit the schemas of Kubernetes, each other, and the commands that they run."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holon_actors import Engine
+from holon_actors.cli.params import DURATION
+from holon_actors.flows.loading import load_flows
+from tests.deploy.deployed import (
+    KUBERNETES,
+    Document,
+    container_of,
+    documents,
+    environment_of,
+    kustomization,
+    settings_of,
+    workloads,
+)
+
+
+def name_of(document: Any) -> str | None:
+    return f"{document['kind']}-{document['metadata']['name']}" if document else None
+
+
+each_document = pytest.mark.parametrize("document", documents(), ids=name_of)
+each_workload = pytest.mark.parametrize("workload", workloads(), ids=name_of)
+
+
+@each_document
+def test_it_fits_the_schema(document: Document) -> None:
+    validator = pytest.importorskip("kubernetes_validate")
+    for release in ("1.30", validator.latest_version()):
+        validator.validate(document, release, strict=True)
+
+
+@each_workload
+def test_the_command_has_the_settings(workload: Document) -> None:
+    command, *arguments = container_of(workload)["args"]
+    known = settings_of(command)
+    ours = {name for name in environment_of(workload, "pod") if name.startswith("HOLON_")}
+    assert ours
+    assert ours | {flag for flag in arguments if flag.startswith("-")} <= known.keys()
+
+
+@each_workload
+def test_a_drain_ends_before_kubernetes_kills_the_pod(workload: Document) -> None:
+    drain = DURATION.convert(environment_of(workload, "pod")["HOLON_DRAIN_TIMEOUT"], None, None)
+    grace_s = workload["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
+    assert grace_s >= drain + 10
+
+
+@each_workload
+def test_ports_are_those_that_the_command_listens_at(workload: Document) -> None:
+    container, values = container_of(workload), environment_of(workload, "pod")
+    ports = {each["name"]: each["containerPort"] for each in container["ports"]}
+    listening = {"health": values["HOLON_HEALTH"], "holon": values.get("HOLON_BIND")}
+    found = {name: int(text.rpartition(":")[2]) for name, text in listening.items() if text}
+    assert ports == found
+    for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
+        assert container[probe]["httpGet"]["port"] in ports
+
+
+@each_workload
+def test_pods_may_do_nothing_that_they_need_not(workload: Document) -> None:
+    pod = workload["spec"]["template"]["spec"]
+    assert pod["securityContext"]["runAsNonRoot"]
+    assert pod["automountServiceAccountToken"] is False
+    security = container_of(workload)["securityContext"]
+    assert security == {
+        "allowPrivilegeEscalation": False,
+        "readOnlyRootFilesystem": True,
+        "capabilities": {"drop": ["ALL"]},
+    }
+
+
+@each_workload
+def test_folders_in_settings_are_mounted(workload: Document) -> None:
+    container, spec = container_of(workload), workload["spec"]
+    mounted = {each["name"]: each["mountPath"] for each in container["volumeMounts"]}
+    volumes = {each["name"] for each in spec["template"]["spec"]["volumes"]}
+    volumes |= {each["metadata"]["name"] for each in spec.get("volumeClaimTemplates", ())}
+    assert mounted.keys() == volumes
+    paths = [*environment_of(workload, "pod").values(), *container["args"]]
+    for path in (each for each in paths if each.startswith("/")):
+        assert any(f"{path}/".startswith(f"{folder}/") for folder in mounted.values()), path
+
+
+@each_workload
+def test_mounted_files_come_from_the_generators(workload: Document) -> None:
+    generated = kustomization()["secretGenerator"] + kustomization()["configMapGenerator"]
+    files = {each["name"]: {Path(path).name for path in each["files"]} for each in generated}
+    spec, container = workload["spec"]["template"]["spec"], container_of(workload)
+    folders = {each["name"]: each["mountPath"] for each in container["volumeMounts"]}
+    values = {*environment_of(workload, "pod").values(), *container["args"]}
+    for volume in spec["volumes"]:
+        source = volume.get("secret", volume.get("configMap", {}))
+        name = source.get("secretName", source.get("name"))
+        if name is not None:
+            folder = folders[volume["name"]]
+            assert values & {folder, *(f"{folder}/{file}" for file in files[name])}
+
+
+def test_coordinators_and_workers_know_the_addresses_of_all_pods() -> None:
+    (coordinators,) = (each for each in workloads() if each["kind"] == "StatefulSet")
+    (workers,) = (each for each in workloads() if each["kind"] == "Deployment")
+    (service,) = (each for each in documents() if each["kind"] == "Service")
+    name, spec = coordinators["metadata"]["name"], coordinators["spec"]
+    assert spec["serviceName"] == service["metadata"]["name"]
+    assert service["spec"]["publishNotReadyAddresses"]
+    pods = [f"{name}-{number}" for number in range(spec["replicas"])]
+    advertised = [environment_of(coordinators, pod)["HOLON_ADVERTISE"] for pod in pods]
+    (port,) = service["spec"]["ports"]
+    assert advertised == [f"tcp://{pod}.{spec['serviceName']}:{port['port']}" for pod in pods]
+    assert re.split(", *", environment_of(coordinators, pods[0])["HOLON_MEMBERS"]) == advertised
+    joined = re.split(", *", environment_of(workers, "worker")["HOLON_JOIN"])
+    assert joined == [f"{address}?peer=coordinator" for address in advertised]
+
+
+def test_selectors_and_targets_find_pods() -> None:
+    labels = [each["spec"]["template"]["metadata"]["labels"] for each in workloads()]
+    names = {(each["kind"], each["metadata"]["name"]) for each in workloads()}
+    for document in documents():
+        selector = document.get("spec", {}).get("selector")
+        if selector is not None:
+            assert selector.get("matchLabels", selector) in labels
+        target = document.get("spec", {}).get("scaleTargetRef")
+        assert target is None or (target["kind"], target["name"]) in names
+
+
+async def test_the_flows_of_the_workers_run() -> None:
+    (flow,) = load_flows(str(KUBERNETES / "flows.py")).values()
+    async with Engine() as engine:
+        assert await engine.execute(flow, "a few words") == 3

@@ -1,0 +1,56 @@
+"""Flows for tests of backends. Clusters import this module."""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from holon_actors import flow
+
+
+@flow
+def square(x: int) -> int:
+    return x * x
+
+
+@flow
+def doubled(data: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
+    return np.multiply(data, 2)
+
+
+@flow
+def fail_at(x: int, bad: int = 37) -> int:
+    if x == bad:
+        raise ValueError(f"{x} is bad")
+    return x
+
+
+@flow
+def wait_for(path: str) -> str:
+    """Mark the begin, and end once there is a file."""
+    Path(path).with_suffix(".begun").touch()
+    while not Path(path).exists():
+        time.sleep(0.01)
+    return path
+
+
+@flow
+def die_once(path: str) -> str:
+    """End the process of the first that calls this."""
+    try:
+        Path(path).touch(exist_ok=False)
+    except FileExistsError:
+        return "lived"
+    os._exit(3)
+
+
+@flow(idempotent=False)
+def die_for_good(path: str) -> None:
+    """End the process, and write down each call."""
+    with Path(path).open("a") as file:
+        file.write("called\n")
+    os._exit(3)

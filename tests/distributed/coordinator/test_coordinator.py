@@ -1,0 +1,91 @@
+"""What a coordinator does for those who operate it, in a simulation."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from holon_actors import flow
+from holon_actors.distributed import Coordinator, JobNotFound, Progress
+from holon_actors.serving import ServerDraining
+from holon_actors.testing import Simulation
+from tests.distributed.kit import run_cluster
+
+
+@flow
+async def nap(seconds: float) -> float:
+    await asyncio.sleep(seconds)
+    return seconds
+
+
+@flow
+async def total(numbers: list[int]) -> int:
+    await asyncio.sleep(0.1)
+    return sum(numbers)
+
+
+def test_a_drain_waits_for_jobs_under_way_and_refuses_new_ones() -> None:
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        assert coordinator.ready
+        job = await coordinator.submit(nap, 5.0)
+        async with asyncio.TaskGroup() as tasks:
+            draining = tasks.create_task(coordinator.drain(60.0))
+            await asyncio.sleep(1.0)
+            assert not coordinator.ready
+            with pytest.raises(ServerDraining):
+                await coordinator.execute(nap, 0.0)
+            assert job.status == "running"
+        assert draining.result() == 0
+        assert await job == 5.0
+
+    run_cluster(scenario, [nap])
+
+
+def test_a_drain_returns_the_number_of_jobs_that_are_not_done() -> None:
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        await coordinator.submit(nap, 3_600.0)
+        assert await coordinator.drain(10.0) == 1
+
+    run_cluster(scenario, [nap])
+
+
+def test_metrics_count_tasks_that_wait_and_those_under_way() -> None:
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        for _ in range(7):
+            await coordinator.submit(nap, 60.0)
+        lines = coordinator.metrics().splitlines()
+        for line in (
+            *("holon_workers 2", "holon_worker_slots 4", "holon_jobs_under_way 7"),
+            *("holon_tasks_waiting 3", "holon_tasks_under_way 4"),
+        ):
+            assert line in lines
+
+    run_cluster(scenario, [nap])
+
+
+def test_progress_is_told_until_all_tasks_are_done() -> None:
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        told: list[Progress] = []
+        data = list(range(1_000))
+        options = {"partition": "numbers", "reduce": sum, "progress": told.append}
+        assert await coordinator.execute(total, data, **options) == sum(data)
+        done = [each.done for each in told]
+        assert done == sorted(done)
+        assert 0 < done[0] < done[-1]
+        assert told[-1] == Progress(1_000, 1_000)
+
+    run_cluster(scenario, [total])
+
+
+def test_a_job_is_cancelled_by_its_id_and_only_while_it_runs() -> None:
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        await coordinator.submit(nap, 3_600.0, id="long")
+        assert (await coordinator.cancel("long")).status == "cancelled"
+        assert await coordinator.submit(nap, 0.0, id="short")
+        assert await coordinator.job("short") == 0.0
+        assert (await coordinator.cancel("short")).status == "done"
+        with pytest.raises(JobNotFound):
+            await coordinator.cancel("unknown")
+
+    run_cluster(scenario, [nap])

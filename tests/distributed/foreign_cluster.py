@@ -1,0 +1,47 @@
+"""Starts a Dask or Ray cluster on loopback, prints its address, and ends it when stdin closes.
+
+python -m tests.distributed.foreign_cluster dask
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+# Ray listens on all interfaces otherwise.
+LOOPBACK = {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0", "RAY_USAGE_STATS_ENABLED": "0"}
+
+
+def announce(address: str) -> None:
+    """Tell the address, and wait for the end."""
+    sys.stdout.write(f"{address}\n")
+    sys.stdout.flush()
+    sys.stdin.read()
+
+
+def run_dask() -> None:
+    from distributed import LocalCluster
+
+    with LocalCluster(
+        n_workers=2, threads_per_worker=1, host="127.0.0.1", dashboard_address=None
+    ) as cluster:
+        announce(cluster.scheduler_address.removeprefix("tcp://"))
+
+
+def run_ray() -> None:
+    os.environ.update(LOOPBACK)
+    import ray
+
+    ray.init(
+        _node_ip_address="127.0.0.1",
+        num_cpus=2,
+        include_dashboard=False,
+        object_store_memory=100 * 2**20,
+        log_to_driver=False,
+    )
+    announce(ray.get_runtime_context().gcs_address)
+    ray.shutdown()
+
+
+if __name__ == "__main__":
+    {"dask": run_dask, "ray": run_ray}[sys.argv[1]]()

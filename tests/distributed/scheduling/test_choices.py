@@ -1,0 +1,160 @@
+"""Which tasks go first, in which batches, and to which worker."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+from holon_actors.distributed.scheduling import JobPlan, Lease, Scheduler, SchedulingSettings
+from holon_actors.mesh.balancing.strategies import StrategyName
+
+FLOW = ("square", None)
+
+
+def scheduler_of(
+    *slots: int, strategy: StrategyName = "least-loaded", settings: SchedulingSettings | None = None
+) -> Scheduler:
+    scheduler = Scheduler(strategy, settings, rng=random.Random(1))
+    for number, count in enumerate(slots, 1):
+        scheduler.add_worker(f"w{number}", count, {FLOW: True}, 0.0)
+    return scheduler
+
+
+def finish(scheduler: Scheduler, lease: Lease, task_s: float) -> int:
+    """Report a batch as done. Returns the number of its tasks."""
+    start, stop = lease.span
+    scheduler.on_done(lease.number, start, stop, task_s * (stop - start))
+    return stop - start
+
+
+def run(scheduler: Scheduler, task_s: float = 1.0) -> list[Lease]:
+    """Run all tasks, and return the leases in their order."""
+    leases, now = [], 0.0
+    while waiting := list(scheduler.assign(now)):
+        now += task_s
+        for lease in waiting:
+            leases.append(lease)
+            finish(scheduler, lease, task_s)
+    return leases
+
+
+def test_jobs_of_a_higher_priority_go_first() -> None:
+    scheduler = scheduler_of(1)
+    for job, priority in (("low", -1), ("usual", 0), ("high", 5)):
+        scheduler.add_job(JobPlan(id=job, flow=FLOW, count=3, priority=priority), 0.0)
+    order = [lease.job.plan.id for lease in run(scheduler)]
+    assert order == ["high"] * 3 + ["usual"] * 3 + ["low"] * 3
+
+
+def test_jobs_of_one_priority_take_turns() -> None:
+    scheduler = scheduler_of(1)
+    for job in "abc":
+        scheduler.add_job(JobPlan(id=job, flow=FLOW, count=3), 0.0)
+    assert [lease.job.plan.id for lease in run(scheduler)] == list("abcabcabc")
+
+
+def test_round_robin_gives_each_worker_the_same_number_of_batches() -> None:
+    scheduler = scheduler_of(4, 4, 4, strategy="round-robin")
+    scheduler.add_job(JobPlan(id="a", flow=FLOW, count=300), 0.0)
+    counts = Counter(lease.worker.name for lease in run(scheduler))
+    assert max(counts.values()) - min(counts.values()) <= 1
+
+
+def test_least_loaded_fills_workers_by_their_size() -> None:
+    scheduler = scheduler_of(2, 6)
+    scheduler.add_job(JobPlan(id="a", flow=FLOW, count=4), 0.0)
+    counts = Counter(lease.worker.name for lease in scheduler.assign(0.0))
+    assert counts == {"w2": 3, "w1": 1}
+
+
+def test_jobs_with_one_key_go_to_one_worker_and_stay_there_when_others_join() -> None:
+    scheduler = scheduler_of(4, 4, 4, strategy="consistent-hash")
+    places: dict[str, set[str]] = {}
+    for turn in range(3):
+        for number in range(20):
+            plan = JobPlan(id=f"{turn}/{number}", flow=FLOW, count=1, hash_key=f"user {number}")
+            scheduler.add_job(plan, 0.0)
+            (lease,) = run(scheduler)
+            places.setdefault(f"user {number}", set()).add(lease.worker.name)
+    assert all(len(workers) == 1 for workers in places.values())
+    assert len(set.union(*places.values())) == 3
+
+
+def test_batches_grow_with_short_tasks_and_stay_single_with_long_ones() -> None:
+    scheduler = scheduler_of(2, 2)
+    scheduler.add_job(JobPlan(id="short", flow=FLOW, count=100_000), 0.0)
+    sizes = [lease.span[1] - lease.span[0] for lease in run(scheduler, 0.0001)]
+    assert sizes[0] == 1
+    assert max(sizes) == 500  # 0.05 s
+    assert sizes[-1] < 50  # so that all workers end at the same time
+    scheduler.add_job(JobPlan(id="long", flow=FLOW, count=50), 0.0)
+    assert {lease.span[1] - lease.span[0] for lease in run(scheduler, 2.0)} == {1}
+
+
+def test_slices_adapt_to_the_time_of_an_element() -> None:
+    scheduler = scheduler_of(2)
+    scheduler.add_job(JobPlan(id="a", flow=FLOW, count=100_000, partition=True), 0.0)
+    sizes = [lease.span[1] - lease.span[0] for lease in run(scheduler, 0.001)]
+    assert sizes[0] == 100_000 // 64
+    assert sizes[10] == 250  # 0.25 s
+
+
+def test_a_worker_that_refuses_gets_nothing_for_a_while() -> None:
+    scheduler = scheduler_of(1, 1)
+    scheduler.add_job(JobPlan(id="a", flow=FLOW, count=2), 0.0)
+    refused, kept = scheduler.assign(0.0)
+    scheduler.on_refused(refused.number, until=5.0)
+    assert list(scheduler.assign(1.0)) == []
+    finish(scheduler, kept, 1.0)
+    (again,) = scheduler.assign(1.0)
+    assert (again.worker, again.span) == (kept.worker, refused.span)
+    scheduler.on_refused(again.number, until=9.0)
+    (last,) = scheduler.assign(5.0)
+    assert last.worker is refused.worker
+
+
+def test_a_worker_that_drains_gets_nothing_and_its_results_count() -> None:
+    scheduler = scheduler_of(1, 1)
+    scheduler.add_job(JobPlan(id="a", flow=FLOW, count=4), 0.0)
+    first, second = scheduler.assign(0.0)
+    scheduler.drain_worker(first.worker.name)
+    assert finish(scheduler, first, 1.0) == 1
+    finish(scheduler, second, 1.0)
+    assert {lease.worker for lease in run(scheduler)} == {second.worker}
+    assert scheduler.jobs["a"].done.count == 4
+
+
+def straggling(*, repeatable: bool) -> list[Lease]:
+    """Return the copies of a task that takes ten times as long as the others."""
+    scheduler = scheduler_of(1, 1)
+    scheduler.add_job(JobPlan(id="a", flow=FLOW, count=11, repeatable=repeatable), 0.0)
+    slow, other = scheduler.assign(0.0)
+    now = 0.0
+    while other is not None:
+        now += 1.0
+        assert list(scheduler.copy_stragglers(now)) == []
+        finish(scheduler, other, 1.0)
+        other = next(scheduler.assign(now), None)
+    copies = list(scheduler.copy_stragglers(now + 1.0))
+    assert all(copy.span == slow.span and copy.worker is not slow.worker for copy in copies)
+    return copies
+
+
+def test_a_straggler_gets_one_copy_once_nothing_else_waits() -> None:
+    assert len(straggling(repeatable=True)) == 1
+
+
+def test_a_task_that_may_run_once_only_gets_no_copy() -> None:
+    assert straggling(repeatable=False) == []
+
+
+def test_slices_end_where_the_input_was_cut_unless_they_take_long() -> None:
+    for task_s, whole in ((1e-6, True), (1.0, False)):
+        scheduler = scheduler_of(1, 1)
+        scheduler.add_job(JobPlan(id="a", flow=FLOW, partition=True), 0.0)
+        for start in range(0, 1_000, 100):
+            scheduler.extend("a", start, start + 100)
+        leases = run(scheduler, task_s)
+        assert sum(lease.span[1] - lease.span[0] for lease in leases) == 1_000
+        later = [lease for lease in leases if lease.span[0] >= 200]  # the pace is known
+        assert all(lease.span[1] % 100 == 0 for lease in later) == whole

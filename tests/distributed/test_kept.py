@@ -1,0 +1,140 @@
+"""Large results stay at their worker until a client reads them."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from holon_actors import ActorSystem, flow
+from holon_actors.distributed import (
+    Consensus,
+    Coordinator,
+    CoordinatorClient,
+    JobNotFound,
+    SchedulingSettings,
+)
+from holon_actors.distributed.kept import KeptResults
+from holon_actors.distributed.packed import pack
+from holon_actors.testing import Simulation
+from tests.distributed.kit import run_cluster, working
+
+runs: list[int] = []
+
+
+@flow
+async def blob(size: int) -> bytes:
+    runs.append(size)
+    return bytes(size)
+
+
+@flow
+async def stretch(data: list[int]) -> list[str]:
+    runs.append(len(data))
+    await asyncio.sleep(0.01 * len(data))
+    return [f"{x}" * 20_000 for x in data]
+
+
+FLOWS = [blob, stretch]
+LARGE = 5_000_000
+
+
+@pytest.fixture(autouse=True)
+def _no_runs() -> None:
+    runs.clear()
+
+
+def stored_bytes(coordinator: Coordinator) -> int:
+    """Return the size of the results that the coordinator has itself."""
+    jobs = coordinator._store.table.jobs.values()
+    return sum(len(each.results.content) for job in jobs for each in job.results if each.results)
+
+
+def test_a_large_result_is_read_from_its_worker_by_any_client() -> None:
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(blob, LARGE)
+        assert len(await job) == LARGE
+        system: Any = sim.node("other")
+        async with CoordinatorClient("sim://client", system=system) as client:
+            assert len(await client.job(job.id)) == LARGE
+        assert runs == [LARGE]
+        assert stored_bytes(coordinator) == 0
+
+    run_cluster(scenario, FLOWS)
+
+
+def test_a_task_runs_again_if_its_result_died_with_the_worker() -> None:
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(blob, LARGE)
+        await asyncio.sleep(5.0)
+        assert (await coordinator.describe(job.id)).info.status == "done"
+        sim.crash("w1")
+        sim.restart("w1")
+        first, second = await asyncio.gather(job, coordinator.job(job.id))
+        assert len(first) == len(second) == LARGE
+        assert runs == [LARGE, LARGE]
+        assert (await coordinator.describe(job.id)).info.status == "done"
+
+    run_cluster(scenario, FLOWS, workers=1)
+
+
+def test_only_the_lost_slices_run_again() -> None:
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(stretch, list(range(400)), partition="data")
+        await asyncio.sleep(60.0)
+        before = sum(runs)
+        sim.crash("w2")
+        assert await job == [f"{x}" * 20_000 for x in range(400)]
+        assert before == 400
+        assert 400 < sum(runs) < 800
+
+    run_cluster(scenario, FLOWS)
+
+
+def test_a_result_that_no_raft_group_would_take_is_read_after_a_change_of_leader() -> None:
+    coordinators = [f"sim://{name}?peer={name}" for name in ("c1", "c2", "c3")]
+
+    async def run(sim: Simulation) -> None:
+        async def coordinate(system: ActorSystem) -> None:
+            consensus = Consensus(members=coordinators, disk=sim.disk(system.name))
+            await Coordinator(["sim://w1"], consensus=consensus, system=system).start()
+
+        sim.node("w1", start=working(FLOWS))
+        for name in ("c1", "c2", "c3"):
+            sim.node(name, start=coordinate)
+        system: Any = sim.node("client")
+        async with CoordinatorClient(coordinators, system=system) as client:
+            job = await client.submit(blob, LARGE)
+            assert len(await job) == LARGE
+            leader = client._contact.leader
+            assert leader is not None
+            sim.crash(leader.address.system)
+        system = sim.node("other")
+        async with CoordinatorClient(coordinators, system=system) as client:
+            assert len(await client.job(job.id)) == LARGE
+        assert runs == [LARGE]
+
+    Simulation(1).run(run)
+
+
+def test_workers_forget_a_result_with_its_job() -> None:
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(blob, LARGE)
+        await asyncio.sleep(30.0)
+        with pytest.raises(JobNotFound):
+            await job
+
+    run_cluster(scenario, FLOWS, settings=SchedulingSettings(keep=10.0))
+
+
+def test_the_oldest_results_give_way() -> None:
+    kept = KeptResults(bytes_max=2_500)
+    for key in ("a", "b", "c"):
+        kept.keep(key, pack("x" * 1_000))
+    assert kept.get("a") is None
+    assert kept.get("b") is not None
+    kept.drop(["b", "unknown"])
+    kept.keep("d", pack("x" * 1_000))
+    assert kept.get("b") is None
+    assert kept.get("c") is not None

@@ -1,0 +1,220 @@
+"""Jobs over seeds of the simulation, while nodes crash, pause, are cut off and lose messages, and a
+coordinator loses its disk.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Coroutine
+from contextlib import aclosing
+from typing import Any
+
+import pytest
+
+from holon_actors import ActorSystem, Engine, OutcomeUnknown, flow
+from holon_actors.distributed import (
+    Consensus,
+    Coordinator,
+    CoordinatorClient,
+    SchedulingSettings,
+    Worker,
+)
+from holon_actors.distributed.client.verbs import JobVerbs
+from holon_actors.distributed.consensus import LogLost, RaftSettings
+from holon_actors.distributed.coordinator import job_runner
+from holon_actors.distributed.coordinator.job_table import JobTable
+from holon_actors.distributed.scheduling import Spans
+from holon_actors.testing import FaultPlan, Simulation, eventually, explore
+from tests.support.soak import runs
+
+RUNS = runs(20, quick=2)
+WORKERS = ["w1", "w2", "w3"]
+COORDINATORS = ["c1", "c2", "c3"]
+URLS = [f"sim://{name}?peer={name}" for name in COORDINATORS]
+ITEMS = 40
+# Chance ends many workers here, and no task is to blame.
+SETTINGS = SchedulingSettings(poison_threshold=1_000)
+FAULTS = FaultPlan.swarm(
+    loss=0.1, crash_every_s=3.0, pause_every_s=3.0, partition_every_s=3.0, reset_every_s=2.0
+)
+
+
+@flow
+async def double(x: int) -> int:
+    await asyncio.sleep(0.2)
+    return 2 * x
+
+
+@flow
+async def total(data: list[int]) -> int:
+    await asyncio.sleep(0.2 * len(data))
+    return sum(data)
+
+
+paid: Counter[int] = Counter()
+
+
+@flow(idempotent=False)
+async def pay(cents: int) -> int:
+    paid[cents] += 1
+    await asyncio.sleep(0.5)
+    return cents
+
+
+async def work(system: ActorSystem) -> None:
+    engine = Engine(max_concurrency=2, system=system)
+    worker = Worker(
+        flows=[double, total, pay],
+        max_concurrency=2,
+        engine=engine,
+        name=system.name,
+        system=system,
+    )
+    await worker.start()
+
+
+async def use(client: JobVerbs) -> None:
+    async with aclosing(client.map(double, range(ITEMS))) as results:
+        assert [result async for result in results] == [2 * x for x in range(ITEMS)]
+
+
+async def submit(client: JobVerbs, id: str) -> None:  # noqa: A002
+    data = list(range(ITEMS))
+    job = await client.submit(total, data, id=id, partition="data", reduce=sum)
+    assert await job == sum(data)
+
+
+async def within_reason(sim: Simulation, *uses: Coroutine[Any, Any, None]) -> None:
+    """Let the faults end after some time. Then everything is done soon."""
+    async with asyncio.timeout(120), asyncio.TaskGroup() as faults:
+        ending = faults.create_task(end_faults(sim))
+        await asyncio.gather(*uses)
+        ending.cancel()
+    await sim.calm()
+
+
+async def end_faults(sim: Simulation) -> None:
+    await asyncio.sleep(20)
+    await sim.calm()
+
+
+async def losing_workers(sim: Simulation) -> None:
+    for name in WORKERS:
+        sim.node(name, start=work)
+    system: Any = sim.node("client")
+    workers = [f"sim://{name}" for name in WORKERS]
+    async with Coordinator(workers, settings=SETTINGS, system=system) as coordinator:
+        await within_reason(sim, use(coordinator), submit(coordinator, "a"))
+
+
+class Cluster:
+    """Three coordinators and three workers."""
+
+    def __init__(self, sim: Simulation) -> None:
+        self.sim = sim
+        self.tables: dict[str, Callable[[], JobTable]] = {}
+        self.lost: set[str] = set()
+        for name in WORKERS:
+            sim.node(name, start=work)
+        for name in COORDINATORS:
+            sim.node(name, start=self.coordinate)
+
+    def coordinate(self, system: ActorSystem) -> Any:
+        name = system.name
+        disk = self.sim.disk(f"another of {name}" if name in self.lost else name)
+        if name in self.lost:
+            disk.crash()  # which a node's own disk does with it
+        settings = RaftSettings(tick_s=0.1)
+        consensus = Consensus(members=URLS, disk=disk.reopen(), settings=settings)
+        return self.begin(name, consensus, system)
+
+    async def begin(self, name: str, consensus: Consensus, system: ActorSystem) -> None:
+        workers = [f"sim://{name}" for name in WORKERS]
+        coordinator = Coordinator(workers, consensus=consensus, settings=SETTINGS, system=system)
+        self.tables[name] = lambda: coordinator._store.table
+        try:
+            await coordinator.start()
+        except LogLost:
+            assert name in self.lost
+
+    async def lose_disk(self) -> None:
+        """Let a coordinator begin again without its disk: it has to stay out."""
+        await asyncio.sleep(self.sim.draw("until a disk is lost", 20))
+        name = COORDINATORS[self.sim.draw("whose disk", 3)]
+        if self.sim.nodes[name] != "crashed":
+            self.sim.crash(name)
+        self.lost.add(name)
+        await asyncio.sleep(1.0)
+        if self.sim.nodes[name] == "crashed":
+            self.sim.restart(name)
+
+    def check(self, id: str) -> bool:  # noqa: A002
+        """Return whether all coordinators know that a job is done, each task of it once."""
+        for name in COORDINATORS:
+            job = self.tables[name]().jobs.get(id)
+            if name in self.lost:
+                continue
+            if job is None or job.status == "running":
+                return False
+            spans = [span for results in job.results for span in results.fresh]
+            assert Spans(spans).count == sum(stop - start for start, stop in spans) == ITEMS
+            assert job.status == "done"
+        return True
+
+
+async def losing_coordinators(sim: Simulation) -> None:
+    cluster = Cluster(sim)
+    async with (
+        CoordinatorClient(URLS, system=sim.node("client")) as client,
+        CoordinatorClient(URLS, system=sim.node("other")) as other,
+    ):
+        uses = [use(client), submit(client, "a"), submit(other, "b")]
+        if sim.draw("lose a disk", 2):
+            uses.append(cluster.lose_disk())
+        await within_reason(sim, *uses)
+        assert await other.job("a", reduce=sum) == sum(range(ITEMS))
+    await eventually(lambda: cluster.check("a") and cluster.check("b"), within=30)
+
+
+async def paying(sim: Simulation) -> None:
+    paid.clear()
+    Cluster(sim)
+    async with CoordinatorClient(URLS, system=sim.node("client")) as client:
+
+        async def pay_once(cents: int) -> None:
+            await asyncio.sleep(sim.draw("until it is paid", 8))
+            try:
+                if cents % 2:
+                    assert await client.execute(pay, cents) == cents
+                else:
+                    assert await (await client.submit(pay, cents)) == cents
+            except OutcomeUnknown:
+                assert paid[cents] <= 1
+            else:
+                assert paid[cents] == 1
+
+        await within_reason(sim, *map(pay_once, range(12)))
+    assert max(paid.values()) == 1
+
+
+def test_results_that_stay_at_their_workers_are_there_once_too(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(job_runner, "KEEP_ABOVE", 0)
+    explore(losing_coordinators, seeds=range(100, 100 + RUNS // 2), faults=FAULTS, shrink_s=0.0)
+
+
+@pytest.mark.parametrize("scenario", [losing_workers, losing_coordinators, paying])
+def test_each_result_is_there_once_whatever_fails(scenario: Any) -> None:
+    explore(scenario, seeds=RUNS, faults=FAULTS, shrink_s=0.0)
+
+
+def test_a_client_that_knows_one_coordinator_finds_the_one_that_leads() -> None:
+    async def run(sim: Simulation) -> None:
+        Cluster(sim)
+        for url, name in zip(URLS, ("x", "y", "z"), strict=True):
+            async with CoordinatorClient([url], system=sim.node(name)) as client:
+                assert await client.execute(double, 2) == 4
+
+    Simulation(1).run(run)

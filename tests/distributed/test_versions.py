@@ -1,0 +1,67 @@
+"""Coordinators, workers, nodes and clients of neighbouring versions of Holon work together."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from holon_actors.cli.main import cli
+from holon_actors.distributed import CoordinatorClient
+from tests.distributed.processes import Started
+from tests.mesh.processes import FLOWS as SERVED
+from tests.support.last_release import THIS_VERSION, Release
+
+FLOWS = Path(__file__).with_name("cluster_flows.py")
+
+
+@pytest.mark.parametrize("older", ["coordinator", "worker"])
+def test_a_cluster_works_while_it_is_upgraded(older: str, earlier_version: Release) -> None:
+    def version(part: str) -> Release:
+        return earlier_version if part == older else THIS_VERSION
+
+    async def use(address: str) -> None:
+        async with CoordinatorClient([address]) as client:
+            assert await client.execute("square", 7) == 49
+            numbers = list(range(100))
+            total = await client.execute("total", numbers, partition="numbers", reduce=sum)
+            assert total == 4950
+            assert [x async for x in client.map("square", range(1_000))] == [
+                x * x for x in range(1_000)
+            ]
+            job = await client.submit("square", 12)
+            assert await job == 144
+            with pytest.raises(ValueError, match="no") as error:
+                await client.execute("fail", "no")
+            assert "on worker w1" in str(error.value.__notes__)
+
+    coordinator = Started(
+        "coordinator", "--bind", "tcp://127.0.0.1:0", version=version("coordinator")
+    )
+    try:
+        address = coordinator.said["address"]
+        joining = ("--join", address, "--name", "w1")
+        worker = Started("worker", str(FLOWS), *joining, version=version("worker"))
+        try:
+            asyncio.run(use(address))
+        finally:
+            assert worker.end()[0] == 0
+    finally:
+        assert coordinator.end()[0] == 0
+
+
+def test_a_mesh_serves_calls_while_it_is_upgraded(earlier_version: Release) -> None:
+    older = Started("node", str(SERVED), "--port", "0", version=earlier_version)
+    try:
+        address = older.said["address"]
+        newer = Started("node", str(FLOWS), "--port", "0", "--discovery", address)
+        try:
+            for entry in (address, newer.said["address"]):
+                command = ["call", "double", "--input", "21", "--on", entry]
+                assert CliRunner().invoke(cli, command).stdout == "42\n"
+        finally:
+            assert newer.end()[0] == 0
+    finally:
+        assert older.end()[0] == 0
