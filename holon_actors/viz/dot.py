@@ -43,8 +43,10 @@ def _item(item: Item, indent: str) -> Iterator[str]:
             yield f"{indent}}}"
         case Box(id=name, shape="point"):
             yield f"{indent}{name} [{POINT}]"
-        case Box(id=name, lines=lines):
-            yield f"{indent}{name} [label={quote(*lines)}]"
+        case Box(id=name, lines=lines, shape=shape, fill=fill):
+            form = ', shape=diamond, style="filled"' if shape == "decision" else ""
+            colour = f', fillcolor="{fill}"' if fill else ""
+            yield f"{indent}{name} [label={quote(*lines)}{form}{colour}]"
 
 
 def _arrow(arrow: Arrow) -> str:

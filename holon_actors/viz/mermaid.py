@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph
@@ -9,13 +10,16 @@ from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph
 __all__ = ["to_mermaid"]
 
 # All other characters below U+0080 may have a meaning in Mermaid, Markdown or HTML.
-PLAIN = frozenset(" .,:()=_-+/'")
+PLAIN = frozenset(" .,:()=-+/'")
+# Some versions read labels as Markdown: the begin of a list, or of a link.
+LIST_OR_LINK = re.compile(r"(^ *\d*)([-+.)])(?= |<|$)|()(:)(?=//)|([wW]{3})(\.)")
 
 
 def to_mermaid(drawing: Drawing) -> str:
     """Return `drawing` as a Mermaid flowchart."""
     lines = ["flowchart LR", *_item(drawing.item, "    ")]
     lines.extend(f"    {_arrow(arrow)}" for arrow in drawing.arrows)
+    lines.extend(f"    style {box.id} fill:{box.fill}" for box in _boxes(drawing.item) if box.fill)
     return "\n".join(lines)
 
 
@@ -23,7 +27,13 @@ def quote(*lines: str) -> str:
     """Return `lines` as a single Mermaid label. Characters with a meaning become numbered
     entities.
     """
-    return '"' + "<br/>".join("".join(map(_character, line)) for line in lines) + '"'
+    text = "<br/>".join("".join(map(_character, line)) for line in lines) or " "
+    return '"' + LIST_OR_LINK.sub(_masked, text) + '"'
+
+
+def _masked(found: re.Match[str]) -> str:
+    before, character = (each for each in found.groups() if each is not None)
+    return f"{before}#{ord(character)};"
 
 
 def _character(character: str) -> str:
@@ -41,8 +51,18 @@ def _item(item: Item, indent: str) -> Iterator[str]:
             yield f"{indent}end"
         case Box(id=name, shape="point"):
             yield f'{indent}{name}((" "))'
+        case Box(id=name, lines=lines, shape="decision"):
+            yield f"{indent}{name}{{{quote(*lines)}}}"
         case Box(id=name, lines=lines):
             yield f"{indent}{name}[{quote(*lines)}]"
+
+
+def _boxes(item: Item) -> Iterator[Box]:
+    if isinstance(item, Box):
+        yield item
+        return
+    for inner in item.items:
+        yield from _boxes(inner)
 
 
 def _arrow(arrow: Arrow) -> str:

@@ -4,7 +4,9 @@ import pytest
 
 from holon_actors import flows
 from holon_actors.flows import flow
-from holon_actors.viz.drawing import Arrow, Box, Drawing, Subgraph, draw
+from holon_actors.runtime import Span
+from holon_actors.viz.drawing import Arrow, Box, Drawing, Subgraph
+from holon_actors.viz.flow_drawing import draw
 
 
 @flow
@@ -67,6 +69,58 @@ def test_a_name_is_one_short_printable_line(text):
     (name, _signature) = draw(flow(one, name=text).graph()).item.lines
     assert name.isprintable()
     assert len(name) <= 60
+
+
+def test_a_when_is_a_decision_between_its_branches():
+    drawing = draw(flows.when(one, one, two).graph())
+    assert [(box.id, box.shape) for box in drawing.item.items] == [
+        ("n1", "decision"),
+        ("n2", "leaf"),
+        ("n3", "leaf"),
+        ("n0out", "point"),
+    ]
+    assert drawing.arrows == (
+        Arrow("n1", "n2", "yes"),
+        Arrow("n2", "n0out"),
+        Arrow("n1", "n3", "no"),
+        Arrow("n3", "n0out"),
+    )
+
+
+def test_a_predicate_of_several_parts_leads_to_the_decision():
+    drawing = draw((one | flows.when(one | one, two)).graph())
+    assert {Arrow("n5", "n2if"), Arrow("n2if", "n6", "yes")} <= set(drawing.arrows)
+    assert Arrow("n1", "n4") in drawing.arrows
+
+
+def test_a_loop_leads_back_to_its_decision():
+    drawing = draw(flows.loop(two, while_=one).graph())
+    assert drawing.arrows == (
+        Arrow("n1", "n2", "yes"),
+        Arrow("n2", "n1"),
+        Arrow("n1", "n0out", "no"),
+    )
+
+
+def test_a_trace_shows_where_the_time_went():
+    def span(number, parent, path, start, seconds, status="succeeded"):
+        return Span(number, parent, path, path, start, seconds, status)
+
+    graph = (one | flows.retry(two) | one).graph()
+    spans = [
+        span(0, None, "pipe", 0.0, 0.1),
+        span(1, 0, "pipe[0]/one", 0.0, 0.03),
+        span(2, 0, "pipe[1]/retry", 0.03, 0.07),
+        span(3, 2, "pipe[1]/retry/two", 0.03, 0.04, "failed"),
+        span(4, 2, "pipe[1]/retry/two", 0.07, 0.03),
+    ]
+    drawing = draw(graph, spans)
+    assert drawing.item.title == "pipe: 100 ms"
+    first, retried, last = drawing.item.items
+    assert (first.lines[-1], first.fill) == ("30 ms, 30%", "#ffcc99")
+    assert retried.items[0].lines[-1] == "70 ms in 2 runs, 1 failed, 70%"
+    assert retried.items[0].fill == "#ff9966"
+    assert (last.lines[-1], last.fill) == ("not run", "#e6e6e6")
 
 
 def _boxes(item):

@@ -1,0 +1,48 @@
+"""The orders that a page may give, as requests of the admin protocol."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holon_actors.actors.admin import (
+    Deliver,
+    PauseActor,
+    ReadTrace,
+    ResumeActor,
+    StartTrace,
+    StepActor,
+    StopActor,
+    StopTrace,
+)
+
+__all__ = ["request_of"]
+
+_TIMEOUT_S = 5.0
+_PAUSE_S = 60.0  # the page asks about the actor that it shows, which makes the pause go on
+
+
+def request_of(order: Any) -> Any:
+    """Return the request for an order. Raises `ValueError` if it is none.
+
+    An order is {"do": "stop", "path": "/user/ada"}, the same with "kill", "pause", "resume", "step"
+    or "trace", or "tell" with the "message" as JSON text. "read" and "end" have the number of a
+    "trace" instead of a path.
+    """
+    match order:
+        case {"do": "stop" | "kill" as verb, "path": str(path)}:
+            return StopActor(path, verb == "kill", _TIMEOUT_S)
+        case {"do": "pause", "path": str(path)}:
+            return PauseActor(path, _PAUSE_S)
+        case {"do": "resume", "path": str(path)}:
+            return ResumeActor(path)
+        case {"do": "step", "path": str(path)}:
+            return StepActor(path, _TIMEOUT_S)
+        case {"do": "trace", "path": str(path)}:
+            return StartTrace(path)
+        case {"do": "read", "trace": int(number)}:
+            return ReadTrace(number)
+        case {"do": "end", "trace": int(number)}:
+            return StopTrace(number)
+        case {"do": "tell", "path": str(path), "message": str(text)}:
+            return Deliver(path, text, False, _TIMEOUT_S)
+    raise ValueError("this is no order")

@@ -1,0 +1,105 @@
+"""`Dashboard`: a page that shows a running system."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from holon_transports import EndpointInUse
+
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.admin import GetSystemLog
+from holon_actors.errors import ConfigError, HolonError, MissingExtra
+from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.serving.life import DRAIN_S, Lifecycle
+from holon_actors.viz.dashboard.source import OwnSystem, Source
+
+if TYPE_CHECKING:
+    from aiohttp import web
+
+    from holon_actors.viz.dashboard.server import PageServer
+
+__all__ = ["Dashboard"]
+
+HOST = "127.0.0.1"
+
+
+class Dashboard(Lifecycle):
+    """Serves a page that shows an actor system live, from `start` to `stop`, or within
+    `async with Dashboard(system)`.
+
+    It listens at loopback only. While no page is open, it does nothing.
+
+    - `system`: an `ActorSystem` of this process.
+    - `port`: 0 picks a free one, see `address`.
+    - `tokens`: whoever has one of them may stop actors and send messages on the page. Without any,
+      the page only shows.
+    """
+
+    def __init__(
+        self, system: ActorSystem | Source, *, port: int = 0, tokens: Collection[str] = ()
+    ) -> None:
+        self.port = port
+        self._system = system
+        self._tokens = BearerTokens(tokens)
+        self._server: PageServer | None = None
+        self._runner: web.AppRunner | None = None
+
+    async def start(self) -> None:
+        """Listen. Raises `EndpointInUse`, an `OSError`, if the port is taken, `MissingExtra`
+        without aiohttp, and `ConfigError` if the dashboard has started before or the system has
+        `attach=False`.
+        """
+        if self._runner is not None:
+            raise ConfigError("the dashboard has started before: make a new one")
+        try:
+            from aiohttp import web  # noqa: PLC0415  # an extra
+        except ImportError:
+            raise MissingExtra("viz", "the dashboard") from None
+        from holon_actors.viz.dashboard.server import PageServer  # noqa: PLC0415  # needs aiohttp
+
+        system = self._system
+        source = OwnSystem(system) if isinstance(system, ActorSystem) else system
+        with suppress(HolonError):  # it may be away just now
+            await source.ask(GetSystemLog())  # lines are kept from here on, if they were not before
+        self._server = PageServer(source, self._tokens)
+        application = self._server.application()
+        self._runner = web.AppRunner(application, handler_cancellation=True, access_log=None)
+        await self._runner.setup()
+        try:
+            await web.TCPSite(self._runner, HOST, self.port).start()
+        except OSError as error:
+            await self.stop()
+            reason = os.strerror(error.errno) if error.errno else str(error)
+            raise EndpointInUse(self.address, reason) from error
+        self.port = self._runner.addresses[0][1]
+
+    @property
+    def address(self) -> str:
+        """The URL of the page, such as "http://127.0.0.1:3400"."""
+        return f"http://{HOST}:{self.port}"
+
+    @property
+    def ready(self) -> bool:
+        """True while the page is served."""
+        return self._server is not None
+
+    def metrics(self) -> str:
+        """Return the number of open pages as Prometheus text."""
+        pages = 0 if self._server is None else self._server.open_pages
+        return f"# TYPE holon_dashboard_pages gauge\nholon_dashboard_pages {pages}\n"
+
+    async def drain(self, timeout: float = DRAIN_S) -> int:
+        """End the streams of all pages. Returns 0, as nothing is lost by it."""
+        if self._server is not None:
+            self._server.end()
+            self._server = None
+        return 0
+
+    async def stop(self) -> None:
+        """End."""
+        await self.drain()
+        if self._runner is not None:
+            await self._runner.cleanup()

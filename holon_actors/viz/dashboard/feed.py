@@ -1,0 +1,155 @@
+"""Decides what a page is sent: which changes, how many, and how often.
+
+A page has the news of one look at a time. A `Cursor` says what it has already; the page sends it
+back when it connects again, and then misses nothing. So the server keeps nothing for pages that are
+gone.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any, Self
+
+from holon_actors.actors.admin import (
+    ActorChanges,
+    LoopBlocked,
+    SystemEventPage,
+    SystemLogPage,
+)
+
+__all__ = ["Cursor", "Feed", "Look"]
+
+PAUSE_S = 1.0
+PAUSE_MAX_S = 60.0
+# A walk over all actors takes at most this share of the system's time.
+_WALK_SHARE = 0.05
+_ROWS_PER_S = 5_000
+# The folder that Python and its packages are in.
+_LIBRARY = re.compile(r"^.*[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]")
+_LINES_MAX = 200  # of the log, and as many events
+
+
+@dataclass(frozen=True, slots=True)
+class Cursor:
+    """What a page has: the table of actors and its revision, and the last event and log line."""
+
+    table: str = ""
+    revision: int = 0
+    event: int = 0
+    line: int = 0
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Return the cursor that a page has sent back. Anything else counts as a new page."""
+        table, *numbers = text.split(",")
+        if len(numbers) != 3 or not all(
+            each.isascii() and each.isdigit() and len(each) < 16 for each in numbers
+        ):
+            return cls()
+        return cls(table, *map(int, numbers))
+
+    def __str__(self) -> str:
+        return f"{self.table},{self.revision},{self.event},{self.line}"
+
+    def at(self, table: str) -> Self:
+        """Return what the page has of the system that `table` is of: nothing if it was started
+        since, or is another one.
+        """
+        same = self.table.rpartition(".")[0] == table.rpartition(".")[0]
+        return self if same else replace(self, table="", revision=0, event=0, line=0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Look:
+    """What a system has answered at one time. None: it has not answered."""
+
+    actors: ActorChanges | None = None
+    events: SystemEventPage | None = None
+    log: SystemLogPage | None = None
+    parts: dict[str, Any] = field(default_factory=dict)
+    blocked: LoopBlocked | None = None
+    error: str = ""
+
+
+class Feed:
+    """The news for one page."""
+
+    def __init__(self, cursor: Cursor) -> None:
+        self.cursor = cursor
+        self.pause_s = PAUSE_S  # until the next look
+        # The first look is without, so that the page has something to show at once.
+        self.wants_parts = False
+        self._sent: dict[str, Any] = {}
+
+    def news(self, look: Look) -> dict[str, Any]:
+        """Return what the page lacks, as the types of JSON."""
+        found: dict[str, Any] = {}
+        if look.actors is not None:
+            known, self.cursor = self.cursor, self.cursor.at(look.actors.table)
+            found["anew"] = self.cursor is not known
+            found["actors"] = self._actors(look.actors)
+        if look.events is not None:
+            found["events"] = self._events(look.events)
+        if look.log is not None:
+            found["log"] = self._log(look.log)
+        changed = {
+            name: part
+            for name, part in look.parts.items()
+            if name not in self._sent or self._sent[name] != part
+        }
+        self._sent |= changed
+        if changed:
+            found["parts"] = changed
+        found["trouble"] = _trouble(look)
+        if not self.wants_parts:
+            self.wants_parts, self.pause_s = True, 0.0
+        found["next"] = self.pause_s
+        return found
+
+    def _actors(self, changes: ActorChanges) -> dict[str, Any]:
+        rows = len(changes.changed)
+        self.pause_s = min(
+            max(PAUSE_S, changes.took_s / _WALK_SHARE, rows / _ROWS_PER_S), PAUSE_MAX_S
+        )
+        self.cursor = replace(self.cursor, table=changes.table, revision=changes.revision)
+        return {
+            "whole": changes.whole,
+            "now": changes.now,
+            "total": changes.total,
+            "counts": changes.counts,
+            "usage": changes.usage,
+            "added": changes.added,
+            "changed": changes.changed,
+            "removed": changes.removed,
+        }
+
+    def _events(self, page: SystemEventPage) -> list[dict[str, Any]]:
+        events = page.events[-_LINES_MAX:]
+        if events:
+            self.cursor = replace(self.cursor, event=events[-1].number)
+        return [asdict(event) for event in events]
+
+    def _log(self, page: SystemLogPage) -> list[dict[str, Any]]:
+        lines = page.lines[-_LINES_MAX:]
+        if lines:
+            self.cursor = replace(self.cursor, line=lines[-1].number)
+        return [asdict(line) for line in lines]
+
+
+def _trouble(look: Look) -> dict[str, Any] | None:
+    """Return why the system gives no news, or gives it from outside of its blocked event loop."""
+    blocked = look.blocked
+    if blocked is not None:
+        frames = blocked.stack.frames
+        return {
+            "kind": "blocked",
+            "path": blocked.path,
+            "message": blocked.message,
+            "seconds": blocked.seconds,
+            "stack": [
+                f"{_LIBRARY.sub('', f.file)}:{f.line} in {f.function}\n    {f.code}"
+                for f in frames[-12:]
+            ],
+        }
+    return {"kind": "lost", "text": look.error} if look.error else None

@@ -1,0 +1,62 @@
+"""Decides who may read the pages, and who may change the system.
+
+The dashboard listens at loopback only, and answers the user that runs it and root, as the local
+socket of a system does. Linux tells whose a connection is; elsewhere all users of the machine are
+answered.
+
+A web page from elsewhere can still send requests there from
+the user's browser. It cannot read the answers unless it has made its own name point to loopback, so
+requests have to name loopback as their host. Changes need a token, which no other page has.
+"""
+
+from __future__ import annotations
+
+import sys
+from ipaddress import ip_address
+
+from holon_actors.serving.bearer_tokens import BearerTokens
+
+__all__ = ["HEADERS", "may_control", "names_loopback", "owner_of"]
+
+HEADERS = {
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+        "require-trusted-types-for 'script'; trusted-types 'none'"
+    ),
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+
+_LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
+
+
+def names_loopback(host: str) -> bool:
+    """Return whether a `Host` header names loopback, at whatever port: it may be forwarded."""
+    name, colon, port = host.rpartition(":")
+    if not colon or host.endswith("]"):
+        name, port = host, ""
+    return name.lower() in _LOOPBACK and (not port or port.isdigit())
+
+
+def owner_of(client: tuple[str, int], server: tuple[str, int], table: str) -> int | None:
+    """Return the user id of a client, or None if the table does not have its end of the connection.
+    `table` is the text of `/proc/net/tcp`.
+    """
+    # A busy server has many connections, so the lines are not taken apart.
+    ends = f" {_hexadecimal(client)} {_hexadecimal(server)} "
+    begin = table.find(ends)
+    return None if begin < 0 else int(table[begin:].split(None, 7)[6])
+
+
+def _hexadecimal(address: tuple[str, int]) -> str:
+    host, port = address
+    return f"{int.from_bytes(ip_address(host).packed, sys.byteorder):08X}:{port:04X}"
+
+
+def may_control(tokens: BearerTokens, authorization: str) -> bool:
+    """Return whether a request may change the system. Without any token, none may."""
+    return bool(tokens) and tokens.accept(authorization)

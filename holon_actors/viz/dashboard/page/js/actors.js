@@ -1,0 +1,130 @@
+// The actors of the system, as the news describe them.
+
+const NONE = new Set(); // the children of actors that have none, as most
+
+export class Actors {
+  constructor() {
+    this.rows = new Map(); // by number
+    this.roots = [];
+    this.total = 0;
+    this.rate = 0; // messages per second, of all actors
+    this.processor = 0; // cores that the process keeps busy
+    this.cpu = 0; // seconds of processor time, until the last news
+    this.unread = 0;
+    this.shape = 0; // changes when actors come or go
+    this.now = 0; // on the system's clock, at the last news: ages are as of then
+    this.moving = []; // whose rate is not zero
+  }
+
+  take({ whole, now, total, usage, added, changed, removed }) {
+    const passed = whole ? 0 : now - this.now;
+    this.processor = passed > 0 ? (usage.cpu_s - this.cpu) / passed : 0;
+    this.cpu = usage.cpu_s;
+    this.now = now;
+    this.total = total;
+    if (whole) {
+      this.rows.clear();
+      this.roots = [];
+    }
+    removed.forEach((number) => this.remove(number));
+    added.forEach((row) => this.add(...row));
+    if (whole || removed.length || added.length) this.shape += 1;
+    this.change(changed, passed);
+  }
+
+  add(number, parentNumber, name, kind) {
+    const parent = this.rows.get(parentNumber) ?? null;
+    const row = {
+      number,
+      parent,
+      name,
+      kind,
+      label: kind.slice(kind.lastIndexOf(".") + 1),
+      path: `${parent ? parent.path : ""}/${name}`,
+      level: parent ? parent.level + 1 : 1,
+      children: NONE,
+      rate: 0,
+      state: "",
+      unread: 0,
+      handled: null,
+      restarts: 0,
+      handling: "",
+      since: null,
+      oldest: null,
+    };
+    this.rows.set(number, row);
+    if (!parent) this.roots.push(row);
+    else if (parent.children === NONE) parent.children = new Set([row]);
+    else parent.children.add(row);
+  }
+
+  remove(number) {
+    const row = this.rows.get(number);
+    if (!row) return;
+    this.rows.delete(number);
+    if (row.parent) row.parent.children.delete(row);
+    else this.roots = this.roots.filter((root) => root !== row);
+  }
+
+  change(changed, passed) {
+    for (const row of this.moving) row.rate = 0;
+    this.moving = [];
+    let handledNow = 0;
+    for (const [number, state, unread, handled, restarts, handling, since, oldest] of changed) {
+      const row = this.rows.get(number);
+      // Of an actor that is new here it is not known when it handled its messages.
+      const more = row.handled === null ? 0 : handled - row.handled;
+      if (more > 0 && passed > 0) {
+        row.rate = more / passed;
+        this.moving.push(row);
+        handledNow += more;
+      }
+      row.state = state;
+      row.unread = unread;
+      row.handled = handled;
+      row.restarts = restarts;
+      row.handling = handling;
+      row.since = since;
+      row.oldest = oldest;
+    }
+    this.rate = passed > 0 ? handledNow / passed : 0;
+    this.unread = 0;
+    for (const row of this.rows.values()) this.unread += row.unread;
+  }
+
+  byPath(path) {
+    for (const row of this.rows.values()) if (row.path === path) return row;
+    return null;
+  }
+}
+
+const KEYS = {
+  rate: (row) => row.rate,
+  unread: (row) => row.unread,
+  age: (row) => (row.since === null ? -Infinity : -row.since),
+  restarts: (row) => row.restarts,
+};
+
+// The rows to show, in their order. `order` is "tree" or one of KEYS; a filter gives a flat list.
+export function arranged(actors, order, filter, isOpen) {
+  const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
+  if (order === "tree" && !words.length) return inTree(actors, isOpen);
+  const fits = (row) => {
+    const text = `${row.path} ${row.kind}`.toLowerCase();
+    return words.every((word) => text.includes(word));
+  };
+  const found = [...actors.rows.values()].filter((row) => row.parent && fits(row));
+  const key = KEYS[order];
+  return key ? found.sort((a, b) => key(b) - key(a) || a.number - b.number) : found;
+}
+
+function inTree(actors, isOpen) {
+  const found = [];
+  const pending = [...actors.roots].reverse();
+  while (pending.length) {
+    const row = pending.pop();
+    found.push(row);
+    if (row.children.size && isOpen(row)) pending.push(...[...row.children].reverse());
+  }
+  return found;
+}

@@ -1,0 +1,80 @@
+// Orders to the system. They need a token, which is kept until the tab is closed.
+
+import { find } from "./dom.js";
+
+const KEY = "holon-token";
+
+export class Control {
+  constructor(onChange) {
+    this.onChange = onChange;
+    this.allowed = false;
+    this.token = sessionStorage.getItem(KEY) ?? "";
+    this.button = find("unlock");
+    this.dialog = find("token-dialog");
+    this.button.addEventListener("click", () =>
+      this.allowed ? this.lock() : this.dialog.showModal(),
+    );
+    find("token-cancel").addEventListener("click", () => this.dialog.close());
+    this.dialog.querySelector("form").addEventListener("submit", (event) => {
+      event.preventDefault();
+      this.unlock(find("token").value);
+    });
+    this.check();
+  }
+
+  headers() {
+    return { Authorization: `Bearer ${this.token}`, "Content-Type": "application/json" };
+  }
+
+  async check() {
+    const answer = await fetch("/control", { headers: this.headers() });
+    const { possible, allowed } = await answer.json();
+    this.allowed = allowed;
+    this.button.hidden = !possible;
+    this.button.textContent = allowed ? "Lock control" : "Unlock control";
+    this.onChange();
+  }
+
+  async unlock(token) {
+    this.token = token;
+    await this.check();
+    find("token").value = "";
+    find("token-error").textContent = this.allowed ? "" : "This is not the token.";
+    if (!this.allowed) return;
+    sessionStorage.setItem(KEY, token);
+    this.dialog.close();
+  }
+
+  lock() {
+    this.token = "";
+    sessionStorage.removeItem(KEY);
+    this.check();
+  }
+
+  confirm(verb, path, text) {
+    const dialog = find("confirm-dialog");
+    find("confirm-title").textContent = `${verb} ${path}?`;
+    find("confirm-text").textContent = text;
+    find("confirm-yes").textContent = verb;
+    dialog.returnValue = "no";
+    dialog.showModal();
+    return new Promise((resolve) => {
+      dialog.addEventListener("close", () => resolve(dialog.returnValue === "yes"), { once: true });
+    });
+  }
+
+  // Gives an order, and returns the answer of the system.
+  async ask(order) {
+    const body = JSON.stringify(order);
+    const answer = await fetch("/control", { method: "POST", headers: this.headers(), body });
+    return answer.json();
+  }
+
+  // Gives an order, and returns in words what became of it.
+  async give(order) {
+    const said = await this.ask(order);
+    return (
+      said.error ?? (said.outcome ? `${said.message ?? "No message"}: ${said.outcome}` : "Done.")
+    );
+  }
+}

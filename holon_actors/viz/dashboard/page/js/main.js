@@ -1,0 +1,155 @@
+// Passes the news on to what shows them.
+
+import { Actors } from "./actors.js";
+import { showFindings } from "./attention.js";
+import { Control } from "./control.js";
+import { Detail } from "./detail.js";
+import { find, h } from "./dom.js";
+import { findings } from "./findings.js";
+import { Lines, line } from "./lines.js";
+import { follow } from "./news.js";
+import { Sections } from "./sections.js";
+import { themeButton } from "./theme.js";
+import { Tiles } from "./tiles.js";
+import { Tree } from "./tree.js";
+import { clock, count, duration } from "./words.js";
+
+const STATES = {
+  live: "live",
+  wait: "connecting",
+  blocked: "event loop blocked",
+  away: "no answer",
+  silent: "silent: its event loop may be blocked",
+  lost: "connection lost",
+  frozen: "frozen",
+};
+const LEVELS = { DEBUG: 10, INFO: 20, WARNING: 30, ERROR: 40, CRITICAL: 50 };
+
+const narrow = matchMedia("(width < 1100px)"); // as in layout.css
+
+const actors = new Actors();
+const parts = {};
+let trouble = null;
+let upSince = 0;
+
+const tiles = new Tiles(find("tiles"));
+const control = new Control(() => detail?.found && detail.paint());
+const detail = new Detail(find("about"), control);
+const tree = new Tree(find("tree"), actors, (row, clicked) => {
+  detail.show(row.path);
+  if (clicked && narrow.matches) find("detail").scrollIntoView();
+});
+const sections = new Sections();
+const events = new Lines(find("event-lines"), eventLine);
+const log = new Lines(find("log-lines"), logLine);
+
+function take(news) {
+  if (news.actors) {
+    actors.take(news.actors);
+    tiles.show(actors, news.actors);
+    tree.update();
+    const shown = actors.rows.size;
+    find("partial").textContent =
+      actors.total > shown
+        ? `Shown are ${count(shown)} of ${count(actors.total)} actors: the first, and those with messages.`
+        : "";
+  }
+  if (news.events) addEvents(news.events, news.anew);
+  if (news.log) log.add(news.log, news.anew);
+  if (news.parts) {
+    Object.assign(parts, news.parts);
+    if (news.parts.system) upSince = Date.now() / 1e3 - news.parts.system.uptime;
+    sections.show(parts, news.parts);
+  }
+  trouble = news.trouble;
+  if (trouble) showState(trouble.kind === "blocked" ? "blocked" : "away");
+  attend();
+}
+
+function addEvents(found, anew) {
+  const now = Date.now() / 1e3;
+  events.add(
+    found.map((event) => ({ ...event, at: now - event.age_s })),
+    anew,
+  );
+  const select = find("event-kind");
+  for (const { kind } of found) {
+    if (![...select.options].some((option) => option.value === kind))
+      select.add(new Option(kind, kind));
+  }
+}
+
+function eventLine({ at, kind, path, text }) {
+  const bad = kind === "ActorFailed" || kind === "LinkDown";
+  const place = path
+    ? h("button", { type: "button", class: "link", onclick: () => open(path) }, path)
+    : null;
+  return line(
+    [h("time", {}, clock(at)), h("span", { class: bad ? "tag bad" : "tag" }, kind), place],
+    text,
+  );
+}
+
+function logLine({ at, level, logger, text }) {
+  const grade = LEVELS[level] >= 40 ? "bad" : LEVELS[level] >= 30 ? "warn" : "";
+  return line(
+    [
+      h("time", {}, clock(at)),
+      h("span", { class: `tag ${grade}` }, level),
+      h("span", { class: "quiet" }, logger),
+    ],
+    text,
+  );
+}
+
+// Selects the actor at a path.
+function open(path) {
+  const row = actors.byPath(path);
+  if (row) tree.select(row, { reveal: true });
+  else detail.show(path);
+  find("detail").focus({ preventScroll: false });
+}
+
+function attend() {
+  const now = Date.now() / 1e3;
+  const found = findings({ actors, parts, trouble, events: events.entries, now });
+  const level = showFindings(find("attention"), find("findings"), found, open);
+  const system = parts.system;
+  if (!system) return;
+  find("name").textContent = system.name;
+  const where = system.endpoint ?? "no endpoint";
+  find("facts").textContent =
+    `${where} · pid ${system.pid} · up ${duration(now - upSince)} · holon ${system.version}`;
+  document.title = `${level === "good" ? "" : `(${found.length}) `}${system.name} · Holon`;
+}
+
+function showState(state) {
+  const pill = find("state");
+  if (pill.dataset.state === state) return;
+  pill.dataset.state = state;
+  pill.textContent = STATES[state];
+}
+
+function arrange() {
+  tree.arrange(find("order").value, find("filter").value.trim());
+}
+
+find("order").addEventListener("change", arrange);
+find("filter").addEventListener("input", arrange);
+find("event-kind").addEventListener("change", ({ target }) => {
+  events.restrict((event) => !target.value || event.kind === target.value);
+});
+find("log-level").addEventListener("change", ({ target }) => {
+  log.restrict((entry) => (LEVELS[entry.level] ?? 50) >= Number(target.value));
+});
+document.addEventListener("keydown", (event) => {
+  if (event.key !== "/" || event.target.closest("input, select, dialog")) return;
+  event.preventDefault();
+  find("filter").focus();
+});
+
+themeButton(find("theme"));
+const news = follow(take, showState);
+find("freeze").addEventListener("click", ({ target }) => {
+  target.setAttribute("aria-pressed", String(news.freeze()));
+});

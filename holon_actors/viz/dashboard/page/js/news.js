@@ -1,0 +1,49 @@
+// Receives the news of the system, as server-sent events.
+
+// So much later than announced, news are missing.
+const PATIENCE_S = 4;
+
+// Returns `freeze()`, which stops the news, or lets them go on, and tells which.
+// Calls `onNews(news)` for each event, and `onState("live" | "silent" | "lost" | "frozen")`.
+export function follow(onNews, onState) {
+  let source = null;
+  let cursor = "";
+  let due = 0;
+  let frozen = false;
+
+  function open() {
+    due = performance.now() + PATIENCE_S * 1e3;
+    source = new EventSource(`/news?${cursor}`);
+    source.onmessage = (event) => {
+      const news = JSON.parse(event.data);
+      cursor = event.lastEventId;
+      due = performance.now() + (news.next + PATIENCE_S) * 1e3;
+      onState("live");
+      onNews(news);
+    };
+    source.onerror = () => {
+      onState("lost");
+      if (source.readyState === EventSource.CLOSED) setTimeout(reopen, 2_000); // it has given up
+    };
+  }
+
+  // A page that nobody sees costs the system nothing. What it has missed comes afterwards.
+  function reopen() {
+    source.close();
+    if (frozen || document.hidden) onState("frozen");
+    else open();
+  }
+
+  function freeze() {
+    frozen = !frozen;
+    reopen();
+    return frozen;
+  }
+
+  document.addEventListener("visibilitychange", reopen);
+  setInterval(() => {
+    if (performance.now() > due && source.readyState === EventSource.OPEN) onState("silent");
+  }, 1_000);
+  open();
+  return { freeze };
+}

@@ -1,0 +1,115 @@
+"""The parts of a system that actors of Holon describe themselves: flows, mesh, jobs, Raft groups.
+
+They are found by their class. What describes them is imported only when there is such an actor.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from importlib import import_module
+from typing import Any
+
+from holon_actors.actors.admin import (
+    AskActor,
+    Asked,
+    FindActors,
+    GetIdentity,
+    GetNodes,
+    Identity,
+)
+from holon_actors.errors import HolonError
+from holon_actors.viz.dashboard.source import Source
+
+__all__ = ["KINDS", "PartsReader"]
+
+# By part: the class of the actor, where the question to it is, and the question's arguments.
+KINDS: dict[str, tuple[str, str, tuple[Any, ...]]] = {
+    "flows": (
+        "holon_actors.runtime.engine_actors.EngineActor",
+        "holon_actors.runtime.engine_actors:WatchFlows",
+        (),
+    ),
+    "mesh": (
+        "holon_actors.mesh.node_actor.NodeActor",
+        "holon_actors.mesh.messages:Describe",
+        (),
+    ),
+    "jobs": (
+        "holon_actors.distributed.coordinator.coordinator_actor.CoordinatorActor",
+        "holon_actors.distributed.reports:DescribeJobs",
+        (100,),
+    ),
+    "raft": (
+        "holon_actors.distributed.consensus.member.member.RaftMember",
+        "holon_actors.distributed.consensus.wire.requests:Describe",
+        (),
+    ),
+}
+
+_ACTORS_MAX = 50  # of one part
+_FIND_EVERY_S = 5.0
+_READ_EVERY_S = 0.9  # for all pages together
+_ASK_S = 2.0
+
+
+class PartsReader:
+    """Reads the parts of one system, once for all pages that look at the same time."""
+
+    def __init__(self, source: Source, clock: Callable[[], float]) -> None:
+        self._source = source
+        self._clock = clock
+        self._turn = asyncio.Lock()
+        self._parts: dict[str, Any] = {}
+        self._read_at = self._found_at = float("-inf")
+        self._found: dict[str, list[str]] = {}
+        self._facts: dict[str, Any] = {}
+
+    async def read(self) -> dict[str, Any]:
+        """Return the parts by name. Raises `HolonError` if the system does not answer."""
+        async with self._turn:
+            if self._clock() - self._read_at >= _READ_EVERY_S:
+                self._parts = await self._read()
+                self._read_at = self._clock()
+            return self._parts
+
+    async def _read(self) -> dict[str, Any]:
+        if self._clock() - self._found_at >= _FIND_EVERY_S:
+            found = await self._source.ask(FindActors([kind for kind, _, _ in KINDS.values()]))
+            self._found = {part: found[kind] for part, (kind, _, _) in KINDS.items()}
+            nodes = await self._source.ask(GetNodes())
+            self._facts = {
+                "system": await self.read_system(),
+                "nodes": nodes["members"],
+                "links": nodes["links"],
+            }
+            self._found_at = self._clock()
+        parts = dict(self._facts)
+        for part, paths in self._found.items():
+            answers = [await self._describe(part, path) for path in paths[:_ACTORS_MAX]]
+            parts[part] = [answer for answer in answers if answer is not None]
+        return parts
+
+    async def read_system(self) -> dict[str, Any]:
+        """Return who the system is. It tells so even while its event loop is blocked."""
+        identity: Identity = await self._source.ask(GetIdentity())
+        return {
+            "name": identity.system,
+            "endpoint": identity.endpoint,
+            "pid": identity.pid,
+            "version": identity.version,
+            "python": identity.python,
+            "uptime": round(identity.uptime_s),
+        }
+
+    async def _describe(self, part: str, path: str) -> Any:
+        """Return what an actor tells of itself, or None if it has ended or does not answer now."""
+        module, _, name = KINDS[part][1].partition(":")
+        question = getattr(import_module(module), name)(*KINDS[part][2])
+        try:
+            answer: Asked = await self._source.ask(AskActor(path, question, _ASK_S))
+        except HolonError:
+            if self._source.blocked is not None:
+                raise
+            return None
+        return {"path": path, "found": answer.value}

@@ -1,0 +1,194 @@
+"""The pages of a dashboard over HTTP, by aiohttp. It decides nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+from weakref import WeakSet
+
+from aiohttp import web
+
+from holon_actors.actors.admin import Inspect, ReadMailbox
+from holon_actors.errors import HolonError
+from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.viz.dashboard.control import request_of
+from holon_actors.viz.dashboard.feed import Cursor, Feed
+from holon_actors.viz.dashboard.guards import HEADERS, may_control, names_loopback, owner_of
+from holon_actors.viz.dashboard.source import Source
+from holon_actors.viz.dashboard.watcher import Watcher
+
+__all__ = ["PageServer"]
+
+PAGE = Path(__file__).parent / "page"
+PAGES_MAX = 50  # that are open at a time
+_TYPES = {
+    ".css": "text/css",
+    ".html": "text/html",
+    ".js": "text/javascript",
+    ".svg": "image/svg+xml",
+}
+_BODY_MAX = 1_000_000
+_UNREAD_MAX = 20
+_CONNECTIONS = Path("/proc/net/tcp")
+_Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+class PageServer:
+    """Answers the requests of the pages, until `end`."""
+
+    def __init__(self, source: Source, tokens: BearerTokens) -> None:
+        self._source = source
+        self._tokens = tokens
+        self._watcher = Watcher(source, asyncio.get_running_loop().time)
+        self._ended = asyncio.Event()
+        self.open_pages = 0
+
+    def application(self) -> web.Application:
+        """Return the application to serve."""
+        files = {
+            f"/{path.relative_to(PAGE).as_posix()}": path
+            for path in PAGE.rglob("*")
+            if path.suffix in _TYPES  # desktops and editors leave files of their own
+        }
+        files["/"] = files.pop("/index.html")
+        application = web.Application(middlewares=[_guarded(files)], client_max_size=_BODY_MAX)
+        for at, path in files.items():
+            application.router.add_get(at, _file(path.read_bytes(), _TYPES[path.suffix]))
+        application.router.add_get("/news", self._news)
+        application.router.add_get("/actor", self._actor)
+        application.router.add_get("/control", self._check_control)
+        application.router.add_post("/control", self._control)
+        return application
+
+    def end(self) -> None:
+        """End the streams, as the server would wait for them."""
+        self._ended.set()
+
+    async def _news(self, request: web.Request) -> web.StreamResponse:
+        """Send what changes, as server-sent events."""
+        if self.open_pages >= PAGES_MAX:
+            return web.Response(status=503, text=f"{PAGES_MAX} pages are open already")
+        feed = Feed(Cursor.parse(request.headers.get("Last-Event-ID") or request.query_string))
+        response = web.StreamResponse(headers={"Content-Type": "text/event-stream", **HEADERS})
+        self.open_pages += 1
+        try:
+            await response.prepare(request)
+            while not self._ended.is_set():
+                look = await self._watcher.look(feed.cursor, parts=feed.wants_parts)
+                news = feed.news(look)
+                await response.write(f"id: {feed.cursor}\ndata: {json.dumps(news)}\n\n".encode())
+                await self._pause(feed.pause_s)
+        except ConnectionResetError:
+            pass  # the page was closed
+        finally:
+            self.open_pages -= 1
+        return response
+
+    async def _pause(self, seconds: float) -> None:
+        try:
+            async with asyncio.timeout(seconds):
+                await self._ended.wait()
+        except TimeoutError:
+            pass
+
+    async def _actor(self, request: web.Request) -> web.Response:
+        """Return everything about one actor, with its first unread messages."""
+        path = request.query.get("path", "")
+        answer = await self._ask(Inspect(path))
+        row = answer.get("row", {})
+        # To read a paused mailbox makes the pause go on.
+        if row.get("mailbox_depth") and (row["state"] != "paused" or self._allows(request)):
+            answer["mailbox_page"] = await self._ask(ReadMailbox(path, _UNREAD_MAX))
+        return web.json_response(answer)
+
+    async def _check_control(self, request: web.Request) -> web.Response:
+        """Tell whether changes are possible at all, and with the token that was sent."""
+        allowed = self._allows(request)
+        return web.json_response({"possible": bool(self._tokens), "allowed": allowed})
+
+    def _allows(self, request: web.Request) -> bool:
+        return may_control(self._tokens, request.headers.get("Authorization", ""))
+
+    async def _control(self, request: web.Request) -> web.Response:
+        if not self._allows(request):
+            return web.json_response({"error": "a valid token is needed"}, status=403)
+        try:
+            order = request_of(json.loads(await request.read()))
+        except ValueError as error:
+            return web.json_response({"error": str(error)}, status=400)
+        return web.json_response(await self._ask(order))
+
+    async def _ask(self, question: Any) -> dict[str, Any]:
+        """Return what the system says. A refusal is an answer, too: browsers log a status of
+        400 or more as an error of the page.
+        """
+        try:
+            answer = await self._source.ask(question)
+        except HolonError as error:
+            return {"error": str(error)}
+        return asdict(answer)
+
+
+class _Guard:
+    """Refuses requests that name another host, and those of other users than this process has and
+    root.
+    """
+
+    def __init__(self, files: Collection[str]) -> None:
+        self._files = files  # of this package: everybody may read them
+        self._ours: WeakSet[asyncio.BaseTransport] = WeakSet()  # connections that were looked up
+
+    async def refusal(self, request: web.Request) -> str:
+        """Return why a request is refused, or ""."""
+        if not names_loopback(request.headers.get("Host", "")):
+            return "open the dashboard as http://127.0.0.1"
+        if request.path not in self._files and not await self._is_ours(request.transport):
+            return "the dashboard answers only the user that runs it"
+        return ""
+
+    async def _is_ours(self, transport: asyncio.Transport | None) -> bool:
+        if transport is None:  # the client has gone
+            return False
+        if transport not in self._ours:
+            client, server = (transport.get_extra_info(name) for name in ("peername", "sockname"))
+            try:  # it takes Linux some milliseconds to write the table
+                table = await asyncio.to_thread(_CONNECTIONS.read_text)
+            except OSError:  # it is not Linux
+                table = ""
+            if owner_of(client[:2], server[:2], table) not in (None, 0, os.getuid()):
+                return False
+            self._ours.add(transport)
+        return True
+
+
+def _guarded(files: Collection[str]) -> Any:
+    """Return a middleware that refuses what `_Guard` does, and adds the headers of all answers."""
+    guard = _Guard(files)
+
+    @web.middleware
+    async def answer(request: web.Request, handler: _Handler) -> web.StreamResponse:
+        refusal = await guard.refusal(request)
+        if refusal:
+            return web.Response(status=403, text=refusal, headers=HEADERS)
+        try:
+            response = await handler(request)
+        except web.HTTPException as refused:
+            refused.headers.update(HEADERS)
+            raise
+        if not response.prepared:
+            response.headers.update(HEADERS)
+        return response
+
+    return answer
+
+
+def _file(data: bytes, kind: str) -> _Handler:
+    async def answer(_: web.Request) -> web.StreamResponse:
+        return web.Response(body=data, content_type=kind, charset="utf-8")
+
+    return answer

@@ -1,0 +1,30 @@
+"""The debugger of flows: breakpoints, steps, history and recordings."""
+
+from holon_actors.viz.debugger.breakpoints import Breakpoint
+from holon_actors.viz.debugger.debugger import Debugger
+from holon_actors.viz.debugger.errors import (
+    DebuggerError,
+    NoSuchNode,
+    NotPaused,
+    RecordingError,
+    StillRunning,
+)
+from holon_actors.viz.debugger.node_run import NodeRun
+from holon_actors.viz.debugger.playback import Playback
+from holon_actors.viz.debugger.recording import RecordedRun, Recording
+from holon_actors.viz.debugger.state import DebugState
+
+__all__ = [
+    "Breakpoint",
+    "DebugState",
+    "Debugger",
+    "DebuggerError",
+    "NoSuchNode",
+    "NodeRun",
+    "NotPaused",
+    "Playback",
+    "RecordedRun",
+    "Recording",
+    "RecordingError",
+    "StillRunning",
+]

@@ -1,0 +1,307 @@
+"""`Debugger`: runs a flow, stops it at breakpoints, and steps through it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from types import TracebackType
+from typing import Any, Self
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow, coerce_input
+from holon_actors.viz.debugger.breakpoints import Breakpoint
+from holon_actors.viz.debugger.control import Control
+from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning
+from holon_actors.viz.debugger.launching import Launched, place_of
+from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
+from holon_actors.viz.debugger.pausing import PausingRunner, Release
+from holon_actors.viz.debugger.recording import Recording
+from holon_actors.viz.debugger.state import DebugState
+
+__all__ = ["Debugger"]
+
+
+class Debugger:
+    """Runs a flow node by node.
+
+    The flow runs where an engine would run it: on the event loop if it is async, else in a thread.
+    While it is paused, everything else runs on, also its other branches, and its time limits stand
+    still. Nodes are those of `flow.graph()`: flows that a function calls in its own code are part
+    of that function.
+
+    `step`, `step_into`, `step_out`, `resume` and `run_to` act at once. They return an awaitable
+    that is done at the next pause or at the end, and whose result is the state.
+
+    Args:
+        flow: The flow to debug.
+        history_limit: The number of node runs that `history` keeps; older ones are dropped.
+
+    Raises `WrongIsolation` for a flow with isolation "process".
+    """
+
+    def __init__(self, flow: Flow[Any, Any], *, history_limit: int = 10_000) -> None:
+        if not isinstance(flow, Flow):
+            raise ConfigError(f"Debugger({flow!r}): expected a flow; make one with flow(...)")
+        place_of(flow)
+        self.flow = flow
+        self._history_limit = history_limit
+        self._breakpoints: list[Breakpoint] = []
+        self._launched: Launched | None = None
+        self._outcome: tuple[bool, Any] | None = None
+        self._input: Any = None
+        self._waiting: list[asyncio.Future[DebugState]] = []
+        self._begin(stop_first=False)
+
+    def _begin(self, *, stop_first: bool) -> None:
+        self._outcome = None
+        self._control: Control[Release] = Control(self._history_limit, stop_first=stop_first)
+        self._runner = PausingRunner(self._control, self._breakpoints, self._changed_anywhere)
+
+    # --- breakpoints ---
+
+    def set_breakpoint(
+        self,
+        node: str | None = None,
+        *,
+        when: Callable[[Any], object] | None = None,
+        tag: str | None = None,
+        on_error: bool = False,
+    ) -> Breakpoint:
+        """Stop the flow before a node, or after an error. Works at any time, also while it runs.
+
+        Args:
+            node: The node's name, or its id in `flow.graph()`. All nodes with this name stop.
+            when: Stop only if this is true for the value that is about to enter the node; with
+                `on_error`, for the error. If it raises, the flow stops, too.
+            tag: Stop at the nodes with this tag.
+            on_error: Stop where an error is raised, before `retry` and the like see it.
+
+        Raises `NoSuchNode` for a node or tag that the flow does not have, and `ConfigError` if
+        there is nothing to stop at.
+        """
+        if node is None and tag is None and not on_error:
+            raise ConfigError("set_breakpoint(): give a node, tag=... or on_error=True")
+        return self._add(Breakpoint(node=node, tag=tag, on_error=on_error, when=when))
+
+    def _add(self, added: Breakpoint) -> Breakpoint:
+        nodes = self.flow.graph().nodes
+        if added.node is not None and all(added.node not in (n.name, n.id) for n in nodes):
+            raise NoSuchNode("node", added.node, [each.name for each in nodes])
+        if added.tag is not None and all(added.tag not in each.tags for each in nodes):
+            raise NoSuchNode("tag", added.tag, [tag for each in nodes for tag in each.tags])
+        self._breakpoints.append(added)
+        return added
+
+    def remove_breakpoint(self, removed: Breakpoint) -> None:
+        """Remove a breakpoint. Does nothing if it is not set."""
+        if removed in self._breakpoints:
+            self._breakpoints.remove(removed)
+
+    @property
+    def breakpoints(self) -> tuple[Breakpoint, ...]:
+        """All breakpoints, in the order in which they were set."""
+        return tuple(self._breakpoints)
+
+    # --- running ---
+
+    async def run(self, value: Any = None, *, stop_first: bool = False) -> DebugState:
+        """Run the flow on `value`, until its first pause or its end, and return the state.
+
+        An error of the flow is not raised: the status is then "failed", and `result` raises it. The
+        flow may be run again once it has ended. With `stop_first` it pauses before anything runs.
+
+        Raises `FlowInputError`, and `StillRunning` if a run has not ended.
+        """
+        if self._launched is not None and self._outcome is None:
+            raise StillRunning("run()", self.state.status)
+        self._input = coerce_input(self.flow, value)
+        self._begin(stop_first=stop_first)
+        self._loop = asyncio.get_running_loop()
+        self._launched = Launched(self.flow, self._input, self._runner, self._ended)
+        return await self._stopped()
+
+    def step(self) -> Awaitable[DebugState]:
+        """Run the current node, with all that is in it, and stop at the next one. At the outermost
+        node it is the same as `step_into`.
+
+        Raises `NotPaused`.
+        """
+        return self._go_on("step()", step=True)
+
+    def step_over(self) -> Awaitable[DebugState]:
+        """The same as `step`."""
+        return self.step()
+
+    def step_into(self) -> Awaitable[DebugState]:
+        """Stop at the first node within the current one. A function is run whole, as by `step`.
+
+        Raises `NotPaused`.
+        """
+        return self._go_on("step_into()", step=True, into=True)
+
+    def step_out(self) -> Awaitable[DebugState]:
+        """Run to the end of the composition around the current node, and stop at the next node.
+
+        Raises `NotPaused`.
+        """
+        return self._go_on("step_out()", step=True, out=True)
+
+    def resume(self) -> Awaitable[DebugState]:
+        """Run to the next breakpoint, or to the end. Raises `NotPaused`."""
+        return self._go_on("resume()")
+
+    def run_to(self, node: str) -> Awaitable[DebugState]:
+        """Run to a node, or to a breakpoint before it. Raises `NotPaused` and `NoSuchNode`."""
+        self._check_paused("run_to()")
+        self._add(Breakpoint(node=node, once=True))
+        return self.resume()
+
+    def pause(self) -> Awaitable[DebugState]:
+        """Stop a running flow at the next node that it enters, in any branch."""
+        with self._runner.lock:
+            if self.state.status == "running":
+                self._control.pause_next()
+        return self._stopped()
+
+    def edit(self, value: Any) -> None:
+        """Replace the value that is about to enter the node. A node that has failed runs again, on
+        the new value.
+
+        Raises `NotPaused`.
+        """
+        self._check_paused("edit()")
+        with self._runner.lock:
+            pause = self._control.pauses[0]
+            pause.run.value, pause.run.edited = as_one_input(value), True
+            pause.again = pause.error is not None
+
+    async def wait(self) -> DebugState:
+        """Wait for the next pause or the end if the flow is running, and return the state."""
+        return await self._stopped()
+
+    async def stop(self) -> None:
+        """Cancel the flow and wait for its end. A function that runs in a thread ends first."""
+        if self._launched is None or self._outcome is not None:
+            return
+        self._launched.abandon()
+        while self._outcome is None:
+            await self._next_change()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        await self.stop()
+
+    # --- looking ---
+
+    @property
+    def state(self) -> DebugState:
+        """Where the flow is."""
+        if self._outcome is not None:
+            succeeded, result = self._outcome
+            if succeeded:
+                return DebugState(status="done")
+            return DebugState(status="failed", error=result)
+        with self._runner.lock:
+            if not self._control.pauses:
+                return DebugState(status="new" if self._launched is None else "running")
+            pause = self._control.pauses[0]
+            return DebugState(
+                status="paused",
+                node=pause.run.node,
+                path=pause.run.path,
+                value=pause.run.value,
+                reason=pause.reason,
+                error=pause.error,
+                frames=tuple(reversed(tuple(pause.run.line()))),
+            )
+
+    @property
+    def result(self) -> Any:
+        """The result of the flow. Raises the flow's error if it failed, and `StillRunning` before
+        its end.
+        """
+        if self._outcome is None:
+            raise StillRunning("there is no result yet", self.state.status)
+        succeeded, result = self._outcome
+        if succeeded:
+            return result
+        raise result
+
+    @property
+    def history(self) -> tuple[NodeRun, ...]:
+        """The runs of nodes so far, in the order in which they were entered."""
+        with self._runner.lock:
+            return tuple(self._control.history)
+
+    def recording(self) -> Recording:
+        """Return the run as data, to be looked at later. Raises `StillRunning` before its end."""
+        if self._outcome is None:
+            raise StillRunning("there is no recording yet", self.state.status)
+        return Recording.of(self.flow.meta.name, self._input, self._outcome, self.history)
+
+    # --- waiting ---
+
+    def _check_paused(self, command: str) -> None:
+        status = self.state.status
+        if status != "paused":
+            raise NotPaused(command, status)
+
+    def _check_loop(self) -> None:
+        if self._launched is not None and asyncio.get_running_loop() is not self._loop:
+            text = "the flow was run on another event loop; see holon_actors.blocking.Debugger"
+            raise DebuggerError(text)
+
+    def _go_on(
+        self, command: str, *, step: bool = False, into: bool = False, out: bool = False
+    ) -> Awaitable[DebugState]:
+        self._check_paused(command)
+        self._check_loop()
+        with self._runner.lock:
+            ended = self._control.go_on(step=step, into=into, out=out)
+        for pause in ended:
+            if not pause.waits_for.done():  # its branch may just have been cancelled
+                pause.waits_for.set_result(None)
+        return self._stopped()
+
+    def _stopped(self) -> asyncio.Future[DebugState]:
+        """Return a future of the state at the next pause, or at the end."""
+        self._check_loop()
+        waiting: asyncio.Future[DebugState] = asyncio.get_running_loop().create_future()
+        state = self.state
+        if state.status == "running":
+            self._waiting.append(waiting)
+        else:
+            waiting.set_result(state)
+        return waiting
+
+    async def _next_change(self) -> None:
+        change: asyncio.Future[DebugState] = self._loop.create_future()
+        self._waiting.append(change)
+        await change
+
+    def _ended(self, succeeded: bool, result: Any) -> None:
+        self._outcome = succeeded, result
+        self._changed()
+
+    def _changed_anywhere(self) -> None:
+        """Called in the thread of a node."""
+        try:
+            self._loop.call_soon_threadsafe(self._changed)
+        except RuntimeError:  # the loop has closed, and no caller is left
+            pass
+
+    def _changed(self) -> None:
+        state = self.state
+        if state.status == "running":
+            return
+        waiting, self._waiting = self._waiting, []
+        for each in waiting:
+            if not each.done():
+                each.set_result(state)

@@ -1,0 +1,48 @@
+"""The errors of the debugger."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from difflib import get_close_matches
+
+from holon_actors.errors import HolonError
+
+__all__ = ["DebuggerError", "NoSuchNode", "NotPaused", "RecordingError", "StillRunning"]
+
+_SHOWN = 8
+
+
+class DebuggerError(HolonError):
+    """Base class of the errors of a debugger."""
+
+
+class NoSuchNode(DebuggerError, LookupError):
+    """The flow has no such node or tag: choose one of those that the message lists."""
+
+    def __init__(self, what: str, wanted: str, known: Iterable[str]) -> None:
+        names = sorted(set(known))
+        close = get_close_matches(wanted, names, n=1)
+        shown = ", ".join(names[:_SHOWN]) + (", ..." if len(names) > _SHOWN else "")
+        hint = f"did you mean {close[0]!r}?" if close else f"it has {shown or 'none'}"
+        super().__init__(f"the flow has no {what} {wanted!r}: {hint}")
+        self.wanted = wanted
+
+
+class NotPaused(DebuggerError, RuntimeError):
+    """The command needs a paused flow. `status` is that of the debugger."""
+
+    def __init__(self, command: str, status: str) -> None:
+        super().__init__(f"{command} needs a paused flow, and this one is {status}")
+        self.status = status
+
+
+class StillRunning(DebuggerError, RuntimeError):
+    """The flow has not ended. Wait for its end, or call `stop()`."""
+
+    def __init__(self, wanted: str, status: str) -> None:
+        super().__init__(f"{wanted}: the flow is {status}")
+        self.status = status
+
+
+class RecordingError(DebuggerError, ValueError):
+    """A recording cannot be read, or does not make a test case."""

@@ -1,0 +1,110 @@
+"""Starts a debugged flow where an engine would run it."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
+from typing import Any
+
+from holon_actors.flows import Flow, current_clock, using_clock
+from holon_actors.flows.clock import time_limits
+from holon_actors.flows.stepping import stepped
+from holon_actors.interrupts import is_from_user
+from holon_actors.runtime import WrongIsolation
+from holon_actors.viz.debugger.loop_calls import attempt, current_loop_calls
+from holon_actors.viz.debugger.paused_time import PausedClock
+from holon_actors.viz.debugger.pausing import PausingRunner, _innermost
+
+__all__ = ["Launched", "place_of"]
+
+Ended = Callable[[bool, Any], None]  # (True, result) or (False, error), on the event loop
+
+
+def place_of(flow: Flow[Any, Any]) -> str:
+    """Return "loop" or "thread". Raises `WrongIsolation` for a flow of another process."""
+    isolation = flow.meta.isolation
+    if isolation == "process":
+        reason = (
+            "a debugger sees its own process only; debug flow.with_meta(isolation='thread') instead"
+        )
+        raise WrongIsolation(flow.meta.name, isolation, reason)
+    if isolation == "auto":
+        return "loop" if flow.is_async else "thread"
+    return "thread" if isolation == "thread" else "loop"
+
+
+class Launched:
+    """A debugged flow that has been started. `ended` is called once, with its outcome."""
+
+    def __init__(
+        self, flow: Flow[Any, Any], value: Any, runner: PausingRunner, ended: Ended
+    ) -> None:
+        self._runner = runner
+        self._ended = ended
+        self._cancel: Callable[[], object] | None = None  # of the task, if the flow has one
+        self._loop = asyncio.get_running_loop()
+        call = stepped(flow, runner)
+        place = place_of(flow)
+        context = copy_context()
+        context.run(_prepare)
+        if place == "loop":
+            running = call(value) if flow.is_async else runner.run_beside(call, value)
+            self._task = self._loop.create_task(self._drive(running), context=context)
+            self._cancel = self._task.cancel
+        else:
+            work = self._run_coroutine if flow.is_async else attempt
+            arguments = (self._work, work, call, value)
+            threading.Thread(
+                target=context.run, args=arguments, name=f"debugged {flow.label}", daemon=True
+            ).start()
+
+    def abandon(self) -> None:
+        """Cancel the flow. A synchronous function that runs in a thread goes on to its end."""
+        self._runner.abandon()
+        if self._cancel is not None:
+            self._cancel()
+
+    async def _drive(self, running: Coroutine[Any, Any, Any]) -> None:
+        try:
+            with using_clock(PausedClock(current_clock())):
+                result = await running
+        except BaseException as error:
+            self._ended(False, error)
+            if is_from_user(error):  # a Ctrl-C ends the program
+                raise
+        else:
+            self._ended(True, result)
+
+    def _work(
+        self,
+        work: Callable[[Callable[[Any], Any], Any], tuple[bool, Any]],
+        call: Callable[[Any], Any],
+        value: Any,
+    ) -> None:
+        with using_clock(PausedClock(current_clock())):
+            outcome = work(call, value)
+        with suppress(RuntimeError):  # the loop has closed, and no caller is left
+            self._loop.call_soon_threadsafe(self._ended, *outcome)
+
+    def _run_coroutine(self, call: Callable[[Any], Any], value: Any) -> tuple[bool, Any]:
+        """Run an async flow in this thread, on an event loop of its own."""
+
+        async def drive() -> Any:
+            task = asyncio.current_task()
+            assert task is not None
+            self._cancel = partial(task.get_loop().call_soon_threadsafe, task.cancel)
+            return await call(value)
+
+        with asyncio.Runner() as runner:
+            return attempt(runner.run, drive())
+
+
+def _prepare() -> None:
+    """Set the variables of a new run, in its own context."""
+    _innermost.set(None)
+    current_loop_calls.set(None)
+    time_limits.set(())

@@ -1,0 +1,97 @@
+"""Runs a synchronous composition of an async flow in a thread, and its functions on the loop.
+
+So a pause between two functions blocks only the thread, while the functions find what they find
+without a debugger: the event loop, its thread, and their context variables.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import Context, ContextVar, copy_context
+from typing import Any
+
+from holon_actors.interrupts import is_from_user
+
+__all__ = ["LoopCalls", "current_loop_calls", "run_in_thread"]
+
+Outcome = tuple[bool, Any]  # (True, result) or (False, error)
+
+
+class LoopCalls:
+    """Calls functions on an event loop, for a thread that waits for them."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
+        self._context = context
+        self.loop = loop
+
+    def call(self, function: Callable[[Any], Any], value: Any) -> Any:
+        """Call a function on the loop. Returns its result or raises its error."""
+        done: concurrent.futures.Future[Any] = concurrent.futures.Future()
+        self.loop.call_soon_threadsafe(self._call, function, value, done, context=self._context)
+        return done.result()
+
+    def _call(
+        self, function: Callable[[Any], Any], value: Any, done: concurrent.futures.Future[Any]
+    ) -> None:
+        try:
+            result = function(value)
+        except BaseException as error:
+            done.set_exception(error)
+            if is_from_user(error):  # a Ctrl-C ends the program
+                raise
+        else:
+            done.set_result(result)
+
+
+current_loop_calls: ContextVar[LoopCalls | None] = ContextVar("holon_debug_loop", default=None)
+
+
+async def run_in_thread(call: Callable[[Any], Any], value: Any) -> Any:
+    """Run a synchronous composition in a thread of its own, with its functions on this loop.
+
+    A cancellation is raised after the composition has ended, as without a debugger.
+    """
+    loop = asyncio.get_running_loop()
+    context = copy_context()
+    ended: asyncio.Future[Outcome] = loop.create_future()
+
+    def work() -> None:
+        current_loop_calls.set(LoopCalls(loop, context))
+        outcome = attempt(call, value)
+        with suppress(RuntimeError):  # the loop has closed, and no caller is left
+            loop.call_soon_threadsafe(ended.set_result, outcome)
+
+    threading.Thread(target=context.copy().run, args=(work,), name="debugged", daemon=True).start()
+    cancelled: asyncio.CancelledError | None = None
+    while not ended.done():
+        try:
+            await asyncio.shield(ended)
+        except asyncio.CancelledError as error:
+            cancelled = error
+    _take_over(context)
+    if cancelled is not None:
+        raise cancelled
+    succeeded, result = ended.result()
+    if succeeded:
+        return result
+    raise result
+
+
+def attempt(call: Callable[[Any], Any], value: Any) -> Outcome:
+    """Call a function, and return its result or its error."""
+    try:
+        return True, call(value)
+    except BaseException as error:  # noqa: BLE001  # handed to the caller
+        return False, error
+
+
+def _take_over(context: Context) -> None:
+    """Set the context variables that functions have set in `context`."""
+    now = copy_context()
+    for variable, value in context.items():
+        if variable not in now or now[variable] is not value:
+            variable.set(value)

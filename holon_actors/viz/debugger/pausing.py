@@ -1,0 +1,193 @@
+"""Runs the nodes of a debugged flow: reports them to `Control`, and waits where it pauses them.
+
+Nodes run in tasks and in threads, so `Control` is used under a lock. A paused node in a task awaits
+its release, and one in a thread blocks its thread. Conditions of breakpoints are the user's code
+and run without the lock.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import threading
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, TypeAlias
+
+from holon_actors.flows import Flow, current_clock
+from holon_actors.flows.clock import time_limits
+from holon_actors.viz.debugger.breakpoints import Breakpoint, hit_by, hit_by_error
+from holon_actors.viz.debugger.control import Control, Pause
+from holon_actors.viz.debugger.loop_calls import current_loop_calls, run_in_thread
+from holon_actors.viz.debugger.node_run import NodeRun
+from holon_actors.viz.debugger.paused_time import PausedClock, StoppedLimits
+
+__all__ = ["PausingRunner", "Release"]
+
+Release: TypeAlias = concurrent.futures.Future[None]  # done when the node may go on
+
+_innermost: ContextVar[NodeRun | None] = ContextVar("holon_debugged_node", default=None)
+
+
+class PausingRunner:
+    """A `NodeRunner` for one run of a flow. `changed` is called after a pause began or was
+    withdrawn, in any thread.
+    """
+
+    def __init__(
+        self,
+        control: Control[Release],
+        breakpoints: list[Breakpoint],
+        changed: Callable[[], None],
+    ) -> None:
+        self.lock = threading.RLock()
+        self._control = control
+        self._breakpoints = breakpoints
+        self._changed = changed
+        self._limits = StoppedLimits()
+        self._abandoned = False
+
+    def abandon(self) -> None:
+        """Cancel the run: each node that is paused, and the next that begins."""
+        with self.lock:
+            self._abandoned = True
+            for pause in tuple(self._control.pauses):
+                pause.waits_for.cancel()
+
+    # --- NodeRunner ---
+
+    def run(self, path: str, flow: Flow[Any, Any], call: Callable[[Any], Any], value: Any) -> Any:
+        """Run a synchronous node, and block its thread while it is paused."""
+        run = self._begin(path, flow, value)
+        loop_calls = current_loop_calls.get()
+        if loop_calls is not None and run.is_leaf:
+            call = partial(loop_calls.call, call)
+        try:
+            self._block(self._enter(run))
+            while True:
+                try:
+                    result = call(run._runs_on)
+                except BaseException as error:
+                    pause = self._fail(run, error)
+                    self._block(pause)
+                    if pause is None or not pause.again:
+                        raise
+                else:
+                    run._succeed(result)
+                    return result
+        finally:
+            _innermost.set(run.parent)
+
+    async def run_async(
+        self, path: str, flow: Flow[Any, Any], call: Callable[[Any], Any], value: Any
+    ) -> Any:
+        """Run a node of an async flow."""
+        run = self._begin(path, flow, value)
+        try:
+            await self._wait(self._enter(run))
+            while True:
+                try:
+                    result = await call(run._runs_on)
+                except BaseException as error:
+                    pause = self._fail(run, error)
+                    await self._wait(pause)
+                    if pause is None or not pause.again:
+                        raise
+                else:
+                    run._succeed(result)
+                    return result
+        finally:
+            _innermost.set(run.parent)
+
+    async def run_beside(self, call: Callable[[Any], Any], value: Any) -> Any:
+        """Run a synchronous composition in a thread, where its nodes may block."""
+        return await run_in_thread(call, value)
+
+    # --- reports ---
+
+    def _begin(self, path: str, flow: Flow[Any, Any], value: Any) -> NodeRun:
+        with self.lock:
+            if self._abandoned:
+                raise asyncio.CancelledError
+            run = self._control.begin(flow.meta.name, path, value, _innermost.get(), flow)
+        _innermost.set(run)
+        return run
+
+    def _enter(self, run: NodeRun) -> Pause[Release] | None:
+        hit = hit_by(tuple(self._breakpoints), run)
+        return self._paused(hit, lambda reason: self._control.enter(run, reason, Release()))
+
+    def _fail(self, run: NodeRun, error: BaseException) -> Pause[Release] | None:
+        hit = None
+        if isinstance(error, Exception) and not run._passes_on(error):
+            hit = hit_by_error(tuple(self._breakpoints), run, error)
+        return self._paused(hit, lambda reason: self._control.fail(run, error, reason, Release()))
+
+    def _paused(
+        self,
+        hit: tuple[Breakpoint, str] | None,
+        report: Callable[[str], Pause[Release] | None],
+    ) -> Pause[Release] | None:
+        since_s = current_clock().monotonic()
+        with self.lock:
+            if hit is not None and hit[0].once:
+                if hit[0] in self._breakpoints:
+                    self._breakpoints.remove(hit[0])
+                else:  # another branch has met it
+                    hit = None
+            pause = report("" if hit is None else hit[1])
+        if pause is not None:
+            pause.since_s = since_s
+            if self._abandoned:  # since this node began
+                pause.waits_for.cancel()
+            self._changed()
+        return pause
+
+    # --- pauses ---
+
+    def _block(self, pause: Pause[Release] | None) -> None:
+        if pause is None:
+            return
+        clock, loop_calls = current_clock(), current_loop_calls.get()
+        limits = time_limits.get() or ()
+        if loop_calls is not None:
+            loop_calls.loop.call_soon_threadsafe(self._limits.stop, limits)
+        try:
+            pause.waits_for.result()
+        except concurrent.futures.CancelledError:
+            error = asyncio.CancelledError()
+            self._withdraw(pause, error)
+            raise error from None
+        finally:
+            if loop_calls is not None:
+                loop_calls.loop.call_soon_threadsafe(self._limits.start, limits)
+            if isinstance(clock, PausedClock):
+                clock.forget_since(pause.since_s)
+        _go_on(pause)
+
+    async def _wait(self, pause: Pause[Release] | None) -> None:
+        if pause is None:
+            return
+        limits = time_limits.get() or ()
+        self._limits.stop(limits)
+        try:
+            await asyncio.wrap_future(pause.waits_for)
+        except asyncio.CancelledError as error:
+            self._withdraw(pause, error)
+            raise
+        finally:
+            self._limits.start(limits)
+        _go_on(pause)
+
+    def _withdraw(self, pause: Pause[Release], error: asyncio.CancelledError) -> None:
+        with self.lock:
+            self._control.withdraw(pause)
+            pause.run._fail(error)
+        self._changed()
+
+
+def _go_on(pause: Pause[Release]) -> None:
+    """Note that a failed node raises its error, unless it runs again."""
+    if pause.error is not None and not pause.again:
+        pause.run._fail(pause.error)

@@ -1,0 +1,148 @@
+"""Recordings: a debugged run as JSON, to be looked at later or to become a test case.
+
+Values that have no JSON form are kept as their `repr`. The file has a format number, and files of
+later versions with another one are refused.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, field, fields
+from os import PathLike
+from pathlib import Path
+from typing import Any, Self
+
+from holon_actors.errors import ResultNotJson
+from holon_actors.typed_values.json_values import (
+    escape_bytes,
+    mark_bytes,
+    with_bytes_texts,
+    with_marks,
+)
+from holon_actors.typed_values.served_values import served_plain
+from holon_actors.typed_values.to_json import dump_json, plain
+from holon_actors.viz.debugger.errors import RecordingError
+from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
+
+__all__ = ["RecordedRun", "Recording"]
+
+_FORMAT = 1
+
+
+@dataclass(frozen=True, kw_only=True)
+class RecordedRun:
+    """A run of a node, in plain values. `parent` is the number of the run around it."""
+
+    number: int
+    node: str
+    path: str
+    parent: int | None
+    value: Any
+    status: str  # as in `NodeRun`
+    result: Any = None
+    error: str | None = None
+    edited: bool = False
+
+    @classmethod
+    def of(cls, run: NodeRun) -> Self:
+        """Return a run as it is now."""
+        return cls(
+            number=run.number,
+            node=run.node,
+            path=run.path,
+            parent=None if run.parent is None else run.parent.number,
+            value=_shown(run.value),
+            status=run.status,
+            result=_shown(run.result),
+            error=None if run.error is None else _error_text(run.error),
+            edited=run.edited,
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class Recording:
+    """A debugged run from its input to its outcome."""
+
+    flow: str
+    input: Any
+    result: Any = None
+    error: str | None = None  # "ValueError: text" if the flow failed
+    no_case: str = ""  # why the run does not make a test case
+    runs: tuple[RecordedRun, ...] = field(default=(), repr=False)
+
+    @classmethod
+    def of(
+        cls, flow: str, value: Any, outcome: tuple[bool, Any], history: Iterable[NodeRun]
+    ) -> Self:
+        """Return the recording of a run that has ended."""
+        history = tuple(history)
+        succeeded, result = outcome
+        edited = next((run.node for run in history if run.edited), None)
+        problem = "" if edited is None else f"a value was edited at {edited!r}"
+        if not succeeded and not isinstance(result, Exception):
+            problem = "the run was cancelled"
+        given = repr(value)
+        try:
+            given = served_plain(as_one_input(value))  # as the flow reads it again
+            if succeeded:
+                plain(result)
+        except ResultNotJson as error:
+            problem = problem or f"its values have no JSON form ({error.reason})"
+        return cls(
+            flow=flow,
+            input=given,
+            result=_shown(result) if succeeded else None,
+            error=None if succeeded else _error_text(result),
+            no_case=problem,
+            runs=tuple(map(RecordedRun.of, history)),
+        )
+
+    def test_case(self, name: str | None = None) -> dict[str, Any]:
+        """Return the run as a case for `holon test`, with its input and its result or error.
+
+        Raises `RecordingError` if a value was edited, or has no JSON form.
+        """
+        if self.no_case:
+            raise RecordingError(f"the run makes no test case: {self.no_case}")
+        outcome = {"expected": self.result} if self.error is None else {"error": self.error}
+        return {"name": name or f"recorded {self.flow}", "input": self.input, **outcome}
+
+    def save(self, path: str | PathLike[str]) -> None:
+        """Write the recording to a file. Raises `OSError`."""
+        content = {"format": _FORMAT, **asdict(self), "input": with_marks(self.input)}
+        Path(path).write_text(escape_bytes(dump_json(content)) + "\n", "utf-8")
+
+    @classmethod
+    def load(cls, path: str | PathLike[str]) -> Self:
+        """Read a file that `save` wrote. Raises `OSError` and `RecordingError`."""
+        try:
+            content = with_bytes_texts(json.loads(mark_bytes(Path(path).read_text("utf-8"))))
+        except ValueError as error:
+            raise RecordingError(f"{str(path)!r} is no recording: {error}") from None
+        if not isinstance(content, dict) or content.pop("format", None) != _FORMAT:
+            raise RecordingError(f"{str(path)!r} is no recording of format {_FORMAT}")
+        try:
+            runs = tuple(_known(RecordedRun, each) for each in content.pop("runs"))
+            return cls(runs=runs, **{name: content[name] for name in _NAMES})
+        except (KeyError, TypeError, AttributeError) as error:
+            raise RecordingError(f"{str(path)!r} is no recording: {error!r}") from None
+
+
+_NAMES = tuple(each.name for each in fields(Recording) if each.name != "runs")
+
+
+def _known(kind: type[RecordedRun], content: dict[str, Any]) -> RecordedRun:
+    return kind(**{each.name: content[each.name] for each in fields(kind)})
+
+
+def _error_text(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}"
+
+
+def _shown(value: Any) -> Any:
+    """Return a value in JSON form, or else its `repr`."""
+    try:
+        return plain(value)
+    except ResultNotJson:
+        return repr(value)

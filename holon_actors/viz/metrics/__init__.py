@@ -1,0 +1,1 @@
+"""The metrics of Holon for Prometheus, and reports of runs."""

@@ -1,0 +1,87 @@
+"""Readings as metric families of `prometheus-client`. Needs that library."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import accumulate
+from weakref import ref
+
+from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client.metrics_core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    HistogramMetricFamily,
+    Metric,
+)
+
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.metrics import read_system
+from holon_actors.metric_values import Distribution, Readings
+
+__all__ = ["SystemRegistry", "registry_of"]
+
+
+class SystemRegistry(CollectorRegistry):
+    """The metrics of an actor system, and those that the program has added."""
+
+    def __init__(self, system: ActorSystem) -> None:
+        super().__init__()
+        self._system = ref(system)
+        system._metric_sources[self._read_added] = None
+
+    def collect(self) -> Iterable[Metric]:
+        """Return all metrics as they are now. Any thread may call this."""
+        system = self._system()
+        if system is not None:
+            yield from _families(read_system(system))
+        yield from super().collect()
+
+    def _read_added(self, readings: Readings) -> None:
+        """Add the program's own metrics to those that servers show."""
+        readings.add_text(generate_latest(_Added(self)).decode())
+
+    def _added(self) -> Iterable[Metric]:
+        return super().collect()
+
+
+class _Added(CollectorRegistry):
+    """The metrics that the program has added to a registry."""
+
+    def __init__(self, registry: SystemRegistry) -> None:
+        super().__init__()
+        self._registry = registry
+
+    def collect(self) -> Iterable[Metric]:
+        return self._registry._added()
+
+
+def registry_of(system: ActorSystem) -> SystemRegistry:
+    """Return the registry of a system, which keeps it as one of the sources of its metrics."""
+    for source in system._metric_sources:
+        owner = getattr(source, "__self__", None)
+        if isinstance(owner, SystemRegistry):
+            return owner
+    return SystemRegistry(system)
+
+
+def _families(readings: Readings) -> Iterator[Metric]:
+    for metric, values in readings:
+        family = _FAMILIES[metric.kind](metric.name, metric.meaning, labels=metric.labels)
+        for labels, value in values.items():
+            if isinstance(value, Distribution):
+                family.add_metric(labels, _buckets(value), value.total)
+            else:
+                family.add_metric(labels, value)
+        yield family
+
+
+_FAMILIES = {
+    "counter": CounterMetricFamily,
+    "gauge": GaugeMetricFamily,
+    "histogram": HistogramMetricFamily,
+}
+
+
+def _buckets(value: Distribution) -> list[tuple[str, float]]:
+    bounds = (*map("{:g}".format, value.bounds), "+Inf")
+    return list(zip(bounds, accumulate(value.counts), strict=True))

@@ -1,0 +1,32 @@
+"""The metrics of an actor system as a registry of `prometheus-client`.
+
+A program adds metrics of its own to the registry. They are then at `/metrics` of the servers that
+use the system, beside those of Holon.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holon_actors.errors import MissingExtra
+
+if TYPE_CHECKING:
+    from prometheus_client import CollectorRegistry
+
+    from holon_actors.actors import ActorSystem
+
+__all__ = ["metrics_registry"]
+
+
+def metrics_registry(system: ActorSystem) -> CollectorRegistry:
+    """Return the registry of an actor system, which has the metrics of all that runs on it. There
+    is one for each system, and the same call returns it again.
+
+    Metrics of your own are made with `registry=`. Raises `MissingExtra` without
+    `prometheus-client`.
+    """
+    try:
+        from holon_actors.viz.metrics.collecting import registry_of  # noqa: PLC0415  # an extra
+    except ImportError as error:
+        raise MissingExtra("viz", "metrics_registry") from error
+    return registry_of(system)

@@ -1,0 +1,122 @@
+"""The report of a run as one page of HTML: a timeline, and the distribution of each node's times.
+
+The plots are SVG, made here: the page has no script and loads nothing.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from html import escape
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from holon_actors.runtime import Span
+    from holon_actors.viz.metrics.run_report import NodeReport, RunReport
+
+__all__ = ["page"]
+
+ROW = 22  # pixels
+PLOT = 600
+BARS_MAX = 400  # that are drawn of one node; of more runs, the longest
+
+_STYLE = """
+:root { color-scheme: light dark; --bar: #3b78c4; --bad: #c4453b; --line: #8884; }
+body { font: 14px/1.5 system-ui, sans-serif; margin: 2em auto; max-width: 70em; padding: 0 1em; }
+table { border-collapse: collapse; }
+th, td { padding: 0 .8em 0 0; text-align: right; height: 22px; white-space: nowrap; }
+th:first-child, td:first-child { text-align: left; }
+tr { border-bottom: 1px solid var(--line); }
+svg { display: block; width: 600px; height: 22px; }
+rect { fill: var(--bar); } .failed { fill: var(--bad); }
+.error { color: var(--bad); }
+"""
+
+
+def page(report: RunReport) -> str:
+    """Return the page."""
+    runs: defaultdict[str, list[Span]] = defaultdict(list)
+    for span in report.spans:
+        runs[span.path].append(span)
+    nodes = report.nodes
+    slowest = max((span.duration for span in report.spans), default=0.0)
+    timeline = (_row(node, _timeline(runs[node.path], node, report.duration)) for node in nodes)
+    spread = (_row(node, _spread(runs[node.path], node, slowest)) for node in nodes)
+    error = f'<p class="error">{escape(report.error)}</p>' if report.error else ""
+    name = escape(report.flow)
+    return f"""<!doctype html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width">
+<title>{name}</title>
+<style>{_STYLE}</style>
+</head>
+<body>
+<h1>{name}</h1>
+<p>{escape(report.summary())}</p>
+{error}
+<h2>When each node ran</h2>
+<p>From the start to {_ms(report.duration)}.</p>
+<table>
+<tr><th>node</th><th>runs</th><th>failed</th><th>in all</th><th>by itself</th><th></th></tr>
+{"".join(timeline)}
+</table>
+<h2>How long single runs took</h2>
+<p>From 0 to {_ms(slowest)}. The marks are half, nine tenths and 99 of 100 of the runs.</p>
+<table>
+<tr><th>node</th><th>p50</th><th>p90</th><th>p99</th><th></th></tr>
+{"".join(spread)}
+</table>
+{"".join(_errors(nodes))}
+</body>
+</html>
+"""
+
+
+def _row(node: NodeReport, plot: tuple[tuple[str, ...], str]) -> str:
+    cells, svg = plot
+    label = f'<td style="padding-left:{node.depth * 1.2:g}em">{escape(node.label)}</td>'
+    return f"<tr>{label}{''.join(f'<td>{cell}</td>' for cell in cells)}<td>{svg}</td></tr>\n"
+
+
+def _timeline(spans: list[Span], node: NodeReport, whole_s: float) -> tuple[tuple[str, ...], str]:
+    scale = PLOT / whole_s if whole_s else 0.0
+    drawn = sorted(spans, key=lambda span: span.duration, reverse=True)[:BARS_MAX]
+    opacity = 1.0 if len(drawn) == 1 else 0.5  # shows where several ran at a time
+    bars = "".join(_bar(span.start * scale, span.duration * scale, span, opacity) for span in drawn)
+    counts = str(node.calls), str(node.failed or "")
+    return (*counts, _ms(node.total_s), _ms(node.own_s)), _svg(bars, "when it ran")
+
+
+def _spread(spans: list[Span], node: NodeReport, slowest_s: float) -> tuple[tuple[str, ...], str]:
+    scale = (PLOT - 2) / slowest_s if slowest_s else 0.0
+    marks = (node.p50_s, node.p90_s, node.p99_s)
+    bars = "".join(_bar(span.duration * scale, 2, span, 0.3) for span in spans[:BARS_MAX])
+    bars += "".join(
+        f'<rect x="{at * scale:.1f}" y="3" width="2" height="{ROW - 6}"/>' for at in marks
+    )
+    return tuple(map(_ms, marks)), _svg(bars, "how long its runs took")
+
+
+def _bar(x: float, width: float, span: Span, opacity: float = 1.0) -> str:
+    kind = ' class="failed"' if span.status == "failed" else ""
+    shown = f"<title>{_ms(span.duration)}{escape(f' {span.error}') if span.error else ''}</title>"
+    size = f'x="{x:.1f}" y="6" width="{max(width, 1):.1f}" height="{ROW - 12}"'
+    return f'<rect{kind} {size} opacity="{opacity:g}">{shown}</rect>'
+
+
+def _svg(content: str, label: str) -> str:
+    return f'<svg viewBox="0 0 {PLOT} {ROW}" role="img" aria-label="{label}">{content}</svg>'
+
+
+def _errors(nodes: list[NodeReport]) -> Iterator[str]:
+    if any(node.errors for node in nodes):
+        yield "<h2>Errors</h2>\n"
+    for node in nodes:
+        for error in node.errors:
+            yield f'<p class="error">{escape(node.label)}: {escape(error)}</p>\n'
+
+
+def _ms(seconds: float) -> str:
+    return f"{seconds * 1000:.2f} ms" if seconds < 1 else f"{seconds:.2f} s"

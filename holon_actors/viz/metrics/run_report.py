@@ -1,0 +1,149 @@
+"""What a run of a flow did, for people who were not there: as text, JSON or a page.
+
+Pure: spans in, records out. `report_page` draws the page.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+from holon_actors.errors import ConfigError
+from holon_actors.runtime import Execution, Span
+from holon_actors.viz.metrics.report_page import page
+from holon_actors.viz.node_times import NodeTime, node_times
+from holon_actors.viz.tracing.waterfall import waterfall
+
+__all__ = ["NodeReport", "RunReport", "percentile"]
+
+PERCENTILES = (50, 90, 99)
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeReport(NodeTime):
+    """The times of all runs of one node. Percentiles are of single runs, in seconds."""
+
+    p50_s: float
+    p90_s: float
+    p99_s: float
+    errors: tuple[str, ...]  # each different one, once
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunReport:
+    """A run of a flow: how it ended, and the times of its nodes. Times are in seconds.
+
+    `spans` are those of a trace. `error` is the text of the error that ended the run, or "".
+    """
+
+    flow: str
+    duration: float
+    attempts: int
+    error: str
+    spans: tuple[Span, ...]
+
+    @classmethod
+    def of(cls, execution: Execution[Any]) -> RunReport:
+        """Return the report of an execution that has ended, and was submitted with `trace=True`.
+        Raises `ConfigError`.
+        """
+        trace = execution.trace
+        if trace is None or not execution.done():
+            raise ConfigError("RunReport.of(execution): one with trace=True that has ended")
+        error = "cancelled" if execution.cancelled() else execution.exception()
+        spans = trace.spans
+        return cls(
+            flow=trace.flow,
+            duration=max((span.start + span.duration for span in spans), default=0.0),
+            attempts=execution.attempts,
+            error=error if isinstance(error, str) else _error_text(error),
+            spans=spans,
+        )
+
+    @property
+    def nodes(self) -> list[NodeReport]:
+        """The nodes of the flow: parents before their parts."""
+        runs: defaultdict[str, list[Span]] = defaultdict(list)
+        for span in self.spans:
+            runs[span.path].append(span)
+        return [_node(node, runs[node.path]) for node in node_times(self.spans)]
+
+    def data(self) -> dict[str, Any]:
+        """Return the report in JSON form."""
+        return {
+            "flow": self.flow,
+            "duration_s": self.duration,
+            "attempts": self.attempts,
+            "error": self.error or None,
+            "nodes": [asdict(node) for node in self.nodes],
+        }
+
+    def text(self) -> str:
+        """Return the report as text."""
+        lines = waterfall(self.spans)
+        titles = ("node", "calls", "failed", "total ms", "p50", "p90", "p99")
+        rows = [titles, *map(_row, self.nodes)]
+        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+        bars = ["when", *(lines[node.path] for node in self.nodes)]
+        table = [
+            "  ".join([row[0].ljust(widths[0]), *map(str.rjust, row[1:], widths[1:]), bar])
+            for row, bar in zip(rows, bars, strict=True)
+        ]
+        errors = [f"{node.label}: {error}" for node in self.nodes for error in node.errors]
+        return "\n".join([self.summary(), "", *table, *(["", *errors] if errors else []), ""])
+
+    def summary(self) -> str:
+        """Return a line about the whole run."""
+        attempts = "" if self.attempts == 1 else f" in {self.attempts} attempts"
+        ended = f"failed with {self.error}" if self.error else "succeeded"
+        return f"{self.flow} {ended} after {self.duration:.3f} s{attempts}"
+
+    def html(self) -> str:
+        """Return the report as a page that needs nothing else, with plots."""
+        return page(self)
+
+    def write(self, file: str | os.PathLike[str]) -> None:
+        """Write the report in the format that the file's name tells: .html, .json or .txt. Raises
+        `ConfigError` for others, and `OSError`.
+        """
+        Path(file).write_text(self.formatted(Path(file).suffix), encoding="utf-8")
+
+    def formatted(self, suffix: str) -> str:
+        """Return the content of a file whose name ends in `suffix`. Raises `ConfigError`."""
+        match suffix:
+            case ".html":
+                return self.html()
+            case ".json":
+                return json.dumps(self.data(), indent=2) + "\n"
+            case ".txt":
+                return self.text()
+        raise ConfigError(f"a report is FILE.html, FILE.json or FILE.txt, not {suffix or 'that'}")
+
+
+def percentile(values: Sequence[float], percent: float) -> float:
+    """Return the value that so many percent of `values`, which are sorted, do not exceed."""
+    return values[max(0, math.ceil(len(values) * percent / 100) - 1)]
+
+
+def _node(node: NodeTime, runs: Sequence[Span]) -> NodeReport:
+    times = sorted(span.duration for span in runs)
+    p50, p90, p99 = (percentile(times, percent) for percent in PERCENTILES)
+    errors = tuple(dict.fromkeys(span.error for span in runs if span.error is not None))
+    return NodeReport(**asdict(node), p50_s=p50, p90_s=p90, p99_s=p99, errors=errors)
+
+
+def _row(node: NodeReport) -> tuple[str, ...]:
+    times = (node.total_s, node.p50_s, node.p90_s, node.p99_s)
+    label = "  " * node.depth + " ".join(node.label.split())
+    counts = str(node.calls), str(node.failed or "")
+    return (label, *counts, *(f"{seconds * 1000:.2f}" for seconds in times))
+
+
+def _error_text(error: BaseException | None) -> str:
+    return "" if error is None else f"{type(error).__name__}: {error}"

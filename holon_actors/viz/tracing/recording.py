@@ -1,0 +1,117 @@
+"""Records the traces of actor systems."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Protocol, Self
+
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.tracing import trace_actors, untrace_actors
+from holon_actors.errors import ConfigError
+from holon_actors.tracer import SpanRecord, Tracer
+from holon_actors.viz.tracing.chrome import write_chrome_trace
+from holon_actors.viz.tracing.trace_text import trace_text
+
+__all__ = ["SpanExporter", "TraceRecorder"]
+
+KEPT = 100_000
+
+
+class SpanExporter(Protocol):
+    """Takes spans that have ended. `export` must not block; any thread may call it."""
+
+    def export(self, span: SpanRecord) -> None: ...
+
+    def close(self) -> None:
+        """Send what is left. May block for some seconds."""
+        ...
+
+
+class TraceRecorder:
+    """Records the traces of one or more actor systems during an `async with` or `with` block.
+
+    A trace has a span for each node of a flow, each message in its handler, and each call to
+    another host, and goes on there if a recorder runs there too. Without a recorder nothing is paid
+    for traces.
+
+    - `sample`: the share of traces that are recorded, from 0 to 1, drawn where a trace begins.
+    - `otlp`: the URL of a collector, such as "http://127.0.0.1:4318". Needs the extra `viz`.
+    - `exporter`: any other object that takes the spans, see `SpanExporter`.
+    - `file`: a file for Perfetto or `chrome://tracing`, written at the end.
+
+    `spans` has the last 100,000 spans. Raises `ConfigError` and `MissingExtra`.
+    """
+
+    def __init__(
+        self,
+        *systems: ActorSystem,
+        sample: float = 1.0,
+        otlp: str | None = None,
+        exporter: SpanExporter | None = None,
+        file: str | os.PathLike[str] | None = None,
+    ) -> None:
+        if not systems or not all(isinstance(system, ActorSystem) for system in systems):
+            raise ConfigError("TraceRecorder(system): the actor system whose traces to record")
+        if not 0 <= sample <= 1:
+            raise ConfigError(f"TraceRecorder(sample={sample}): from 0 to 1")
+        self._systems = systems
+        self._sample = sample
+        self._file = file
+        self._spans: deque[SpanRecord] = deque(maxlen=KEPT)
+        self._exporters = [] if exporter is None else [exporter]
+        if otlp is not None:
+            from holon_actors.viz.tracing.otlp import OtlpExporter  # noqa: PLC0415  # an extra
+
+            self._exporters.append(OtlpExporter(otlp))
+
+    @property
+    def spans(self) -> tuple[SpanRecord, ...]:
+        """The spans that have ended, in the order of their ends."""
+        return tuple(self._spans)
+
+    def text(self) -> str:
+        """Return the traces as text: a tree for each, with a line that shows when each part ran."""
+        return trace_text(self._spans)
+
+    def start(self) -> None:
+        """Record from now on. Raises `ConfigError` if another recorder does."""
+        for system in self._systems:
+            if system._tracer is not None:
+                raise ConfigError(f"the traces of {system.name} are being recorded already")
+        for system in self._systems:
+            clock = system._dispatcher.clock
+            finished = self._take()
+            rng = system.rng
+            trace_actors(
+                system,
+                Tracer(system.name, self._sample, finished, rng=rng, clock=clock, wall=time.time()),
+            )
+
+    def _take(self) -> Callable[[SpanRecord], Any]:
+        if not self._exporters:
+            return self._spans.append
+        return self._export
+
+    def _export(self, span: SpanRecord) -> None:
+        self._spans.append(span)
+        for exporter in self._exporters:
+            exporter.export(span)
+
+    def stop(self) -> None:
+        """Record no more, send what is left, and write the file."""
+        for system in self._systems:
+            untrace_actors(system)
+        for exporter in self._exporters:
+            exporter.close()
+        if self._file is not None:
+            write_chrome_trace(self._spans, self._file)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.stop()

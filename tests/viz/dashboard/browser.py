@@ -1,0 +1,60 @@
+"""A real headless browser, and axe, which finds what keeps people out of a page."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from playwright.async_api import Page
+
+__all__ = ["missing", "opened", "violations"]
+
+ROOT = Path(__file__).parents[3]
+# Where `.ci/run` puts it: `npm pack axe-core`, unpacked.
+AXE = Path(os.environ.get("HOLON_AXE", ROOT / ".venv" / "axe-core" / "axe.min.js"))
+
+
+def missing() -> str | None:
+    """Return what is not installed, or None."""
+    if shutil.which("chromium") is None:
+        return "chromium is not installed: apt-get install chromium fonts-dejavu-core"
+    try:
+        import playwright  # noqa: F401
+    except ImportError:
+        return "playwright is not installed: pip install playwright"
+    return None
+
+
+@asynccontextmanager
+async def opened(width: int = 1440, height: int = 900, **context: Any) -> AsyncIterator[Page]:
+    """A page of a new browser. It must have logged no error at the end."""
+    from playwright.async_api import async_playwright
+
+    async with async_playwright() as playwright:
+        browser = await playwright.chromium.launch(
+            executable_path=shutil.which("chromium"), args=["--no-sandbox"]
+        )
+        options = {"viewport": {"width": width, "height": height}, "reduced_motion": "reduce"}
+        page = await (await browser.new_context(**{**options, **context})).new_page()
+        page.set_default_timeout(60_000)
+        errors: list[str] = []
+        page.on("console", lambda said: errors.append(said.text) if said.type == "error" else None)
+        page.on("pageerror", lambda error: errors.append(str(error)))
+        try:
+            yield page
+        finally:
+            await browser.close()
+        assert not errors, errors
+
+
+async def violations(page: Page) -> list[str]:
+    """Return what axe finds, with the first element of each."""
+    await page.evaluate(await asyncio.to_thread(AXE.read_text))
+    found = await page.evaluate("axe.run()")
+    return [f"{each['id']}: {each['nodes'][0]['html']}" for each in found["violations"]]

@@ -1,0 +1,156 @@
+"""What the page takes for something to look at. Plain code of the page decides it, and a real
+browser runs that code.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+import pytest
+
+from holon_actors.viz import Dashboard
+from tests.viz.dashboard.browser import missing, opened
+
+pytestmark = pytest.mark.skipif(
+    missing() is not None and os.environ.get("HOLON_REQUIRE_SERVICES") != "1",
+    reason=missing() or "",
+)
+
+ASK = """
+async (cases) => {
+  const { findings } = await import("/js/findings.js");
+  const nothing = { parts: {}, trouble: null, events: [], now: 1000 };
+  return cases.map(({ rows, ...given }) => {
+    const actors = { now: 100, rows: new Map(rows.map((row, number) => [number, row])) };
+    const found = findings({ ...nothing, ...given, actors });
+    return found.map(({ level, title }) => `${level} ${title}`);
+  });
+}
+"""
+
+
+def actor(name: str, **values: Any) -> dict[str, Any]:
+    idle = {"state": "running", "unread": 0, "since": None, "oldest": None, "handling": ""}
+    return {"path": f"/user/{name}", "kind": "shop.Till", "label": "Till", **idle, **values}
+
+
+def event(kind: str, path: str, at: float = 990) -> dict[str, Any]:
+    return {"kind": kind, "path": path, "at": at, "text": "restart: Traceback\nValueError: no"}
+
+
+def endpoint(health: str) -> dict[str, str]:
+    return {"instance": "calc-1", "health": health, "address": "tcp://127.0.0.1:3000"}
+
+
+def raft(**values: Any) -> dict[str, Any]:
+    known = {"group": "kv", "node": "a", "role": "follower", "term": 3, "leader": "b"}
+    return {"raft": [{"path": "/user/raft:kv", "found": {**known, "stopped": "", **values}}]}
+
+
+BUSY = {"since": 94.0, "handling": "Pay"}
+EXECUTOR = {"kind": "holon_actors.runtime.executor.Executor"}
+FULL = {"stats": {"queued": 9, "running": 4, "max_concurrency": 4}, "name": "orders"}
+
+CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
+    "nothing": ({"rows": [actor("a")]}, []),
+    "stuck": (
+        {"rows": [actor("a", **BUSY), actor("b", since=96.0, handling="Pay")]},
+        ["bad /user/a has been handling Pay for 6.0 s"],
+    ),
+    "a flow that runs": ({"rows": [actor("a", **BUSY, **EXECUTOR)]}, []),
+    "behind": (
+        {"rows": [actor("a", unread=2, oldest=90.0), actor("b", unread=2, oldest=99.0)]},
+        ["warn /user/a is behind: 2 unread messages"],
+    ),
+    "down": ({"rows": [actor("a", state="failed")]}, ["bad /user/a is failed"]),
+    "paused": (
+        {"rows": [actor("a", state="paused", unread=2, oldest=0.0)]},
+        ["warn /user/a is paused"],
+    ),
+    "many": (
+        {"rows": [actor(str(n), state="restarting") for n in range(9)]},
+        [*(f"bad /user/{n} is restarting" for n in range(3)), "bad 6 more actors not running"],
+    ),
+    "the worst first": (
+        {"rows": [actor("a", unread=1, oldest=90.0)], "trouble": {"kind": "lost", "text": "x"}},
+        ["bad The system does not answer", "warn /user/a is behind: 1 unread message"],
+    ),
+    "events": (
+        {
+            "rows": [],
+            "events": [
+                event("ActorFailed", "/user/a"),
+                event("ActorFailed", "/user/a"),
+                event("ActorFailed", "/user/old", at=100),
+                event("DeadLetter", "/user/b"),
+                event("BlockingHandler", "/user/c"),
+                event("LinkUp", ""),
+            ],
+        },
+        [
+            "warn /user/a failed 2 times lately",
+            "warn /user/c has held up all others lately",
+            "warn 1 dead letter to /user/b lately",
+        ],
+    ),
+    "a full engine": (
+        {"rows": [], "parts": {"flows": [{"found": FULL}]}},
+        ["warn Engine orders is full: 9 flows waiting"],
+    ),
+    "a breaker": (
+        {
+            "rows": [],
+            "parts": {
+                "mesh": [
+                    {
+                        "found": {
+                            "services": [
+                                {"name": "add", "endpoints": [endpoint("ok")]},
+                                {"name": "sub", "endpoints": [endpoint("failing")]},
+                            ]
+                        }
+                    }
+                ]
+            },
+        },
+        ["warn Service sub calc-1 gets no calls"],
+    ),
+    "a group with a leader": ({"rows": [], "parts": raft()}, []),
+    "no leader": ({"rows": [], "parts": raft(leader="")}, ["bad Raft group kv has no leader"]),
+    "stopped": ({"rows": [], "parts": raft(stopped="disk")}, ["bad Raft group kv stopped"]),
+    "jobs": (
+        {
+            "rows": [],
+            "parts": {
+                "jobs": [
+                    {"found": {"type": "holon.work.NotLeading"}},
+                    {
+                        "found": [
+                            {"id": "1", "flow": "sum", "status": "done", "finished_at": 990},
+                            {"id": "2", "flow": "sum", "status": "failed", "finished_at": 990},
+                            {"id": "3", "flow": "sum", "status": "failed", "finished_at": 100},
+                        ]
+                    },
+                ]
+            },
+        },
+        ["warn Job 2 (sum) failed"],
+    ),
+    "nodes": (
+        {
+            "rows": [],
+            "parts": {
+                "nodes": [{"name": n, "state": n} for n in ("alive", "left", "suspect", "down")]
+            },
+        },
+        ["bad Node down is down", "warn Node suspect is suspect"],
+    ),
+}
+
+
+async def test_what_needs_attention(dashboard: Dashboard) -> None:
+    async with opened() as page:
+        await page.goto(dashboard.address)
+        found = await page.evaluate(ASK, [given for given, _ in CASES.values()])
+    assert dict(zip(CASES, found, strict=True)) == {name: want for name, (_, want) in CASES.items()}

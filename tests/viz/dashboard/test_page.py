@@ -1,0 +1,220 @@
+"""The page in a real browser."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from holon_actors import Actor, ActorSystem, Engine, flow
+from holon_actors.viz import Dashboard
+from tests.actors.kit import Collector, Echo
+from tests.support.account import Account, Balance
+from tests.viz.dashboard.browser import AXE, missing, opened, violations
+from tests.viz.dashboard.conftest import TOKEN
+from tests.viz.dashboard.pictures import FOLDER, take_pictures
+
+if TYPE_CHECKING:
+    from playwright.async_api import Page
+
+pytestmark = [
+    pytest.mark.timeout(180),
+    pytest.mark.skipif(
+        missing() is not None and os.environ.get("HOLON_REQUIRE_SERVICES") != "1",
+        reason=missing() or "",
+    ),
+]
+
+HOSTILE = "<img src=x onerror=alert(1)>"
+
+
+class Stuck(Actor):
+    """Waits for ever."""
+
+    async def receive(self, message: object, sender: object) -> None:
+        await asyncio.Event().wait()
+
+
+class Fails(Actor):
+    """Fails with markup in its text."""
+
+    def receive(self, message: object, sender: object) -> None:
+        raise ValueError(HOSTILE)
+
+
+@flow(name=f"flow {HOSTILE}")
+def hostile(number: int) -> int:
+    return number
+
+
+@pytest.fixture
+async def page(dashboard: Dashboard) -> AsyncIterator[Page]:
+    async with opened() as page:
+        await page.goto(dashboard.address)
+        yield page
+
+
+async def sees(page: Page, text: str, within: str = "body") -> None:
+    """Wait until a text is to be seen."""
+    await page.locator(within).get_by_text(text).first.wait_for()
+
+
+async def test_what_is_wrong_comes_first_and_leads_to_the_stack(
+    shop: ActorSystem, page: Page
+) -> None:
+    await sees(page, "Nothing needs attention")
+    shop.spawn(Fails, name="till").tell("pay")
+    await sees(page, "/user/till failed once lately")
+    stuck = shop.spawn(Stuck, name="mailer")
+    for word in ("welcome", "statement"):
+        stuck.tell(word)
+    await page.get_by_text("/user/mailer has been handling str for").click()
+    await sees(page, "await asyncio.Event().wait()", "#detail")
+    assert await page.get_attribute("[aria-selected=true]", "data-number")
+    assert await page.title() == "(2) shop · Holon"
+
+
+async def test_text_of_users_stays_text(shop: ActorSystem, page: Page) -> None:
+    shop.spawn(Fails, name="till").tell("pay")
+    async with Engine(system=shop, name=HOSTILE) as engine:
+        await page.wait_for_selector("#flows:not([hidden])")
+        await engine.execute(hostile, 1)
+        await sees(page, f"flow {HOSTILE}", "#flows")
+        await sees(page, HOSTILE, "#event-lines")
+        await sees(page, HOSTILE, "#log-lines")
+        await sees(page, HOSTILE, "#findings")
+    assert await page.locator("img[src=x]").count() == 0
+
+
+async def test_the_tree_is_used_by_keyboard(shop: ActorSystem, page: Page) -> None:
+    for name in ("ada", "bob"):
+        shop.spawn(Echo, name=name)
+    await sees(page, "bob")
+    await page.focus("[role=treegrid]")
+    selected = "[role=row][aria-selected=true]"
+
+    async def press(key: str) -> str:
+        await page.keyboard.press(key)
+        return await page.inner_text(f"{selected} .text")
+
+    assert await press("Home") == "user"
+    assert await press("ArrowRight") == "ada"
+    assert await press("ArrowDown") == "bob"
+    await sees(page, "tests.actors.kit.Echo", "#detail")
+    assert await press("ArrowLeft") == "user"
+    await page.keyboard.press("ArrowLeft")
+    await page.wait_for_selector("text=bob", state="detached")
+    await page.keyboard.press("/")
+    await page.keyboard.type("ADA echo")
+    await sees(page, "/user/ada", ".rows")
+    assert await page.locator(".rows [role=row]").count() == 1
+
+
+async def test_of_ten_thousand_actors_only_those_in_view_are_elements(
+    shop: ActorSystem, page: Page
+) -> None:
+    actors = [shop.spawn(Collector, []) for _ in range(10_000)]
+    actors[-1].tell("x")
+    await sees(page, "10,000", ".tile")
+    await page.select_option("#order", "rate")
+    await page.focus("[role=treegrid]")
+    await page.keyboard.press("End")
+    await page.wait_for_selector("[aria-selected=true]")
+    assert int(await page.get_attribute("[role=treegrid]", "aria-rowcount") or 0) > 10_000
+    assert await page.locator(".rows [role=row]").count() < 60
+
+
+async def test_a_page_that_was_frozen_has_everything_afterwards(
+    shop: ActorSystem, page: Page
+) -> None:
+    await sees(page, "live")
+    await page.click("#freeze")
+    await sees(page, "frozen")
+    shop.spawn(Echo, name="meanwhile")
+    await page.click("#freeze")
+    await sees(page, "meanwhile", ".rows")
+
+
+async def test_control_needs_the_token(shop: ActorSystem, page: Page) -> None:
+    ada = shop.spawn(Account, name="ada")
+    await page.click(".rows >> text=ada")
+    await sees(page, "tests.support.account.Account", "#detail")
+    assert await page.locator("#detail button:visible").count() == 0
+    await page.click("text=Unlock control")
+    await page.fill("#token", "guess")
+    await page.keyboard.press("Enter")
+    await sees(page, "This is not the token.")
+    await page.fill("#token", TOKEN)
+    await page.keyboard.press("Enter")
+    await page.fill("#message", '{"type": "Deposit", "amount": 5}')
+    await page.keyboard.press("Enter")
+    await sees(page, "Done.", "#detail")
+    assert await ada.ask(Balance()) == 5
+    await page.click("#follow")
+    await page.wait_for_selector("#follow[aria-pressed=true]")
+    ada.tell("hello")
+    await sees(page, "/user/ada tell 'hello' handled", "#message-lines")
+    await page.click("#follow")
+    await page.click("#detail >> text=Pause")
+    await sees(page, "/user/ada is paused")
+    ada.tell("news")
+    await sees(page, "tell 'news'", "#detail")
+    await page.click("#detail >> text=Step")
+    await sees(page, "'news': handled", "#detail")
+    await page.click("#detail >> text=Resume")
+    await sees(page, "Nothing needs attention")
+    await page.click("#detail >> text=Stop")
+    await page.click("#confirm-yes")
+    await sees(page, "no actor at /user/ada", "#detail")
+    assert not ada.is_alive
+
+
+async def test_the_page_goes_on_with_a_system_that_was_started_again(shop: ActorSystem) -> None:
+    async with Dashboard(shop) as first, opened() as page:
+        await page.goto(first.address)
+        await sees(page, "live")
+        # The browser logs an error for each attempt while nobody listens.
+        await page.evaluate("console.error = () => {}")
+        port = first.port
+        await first.stop()
+        await sees(page, "connection lost")
+        async with ActorSystem("shop-2") as system, Dashboard(system, port=port):
+            system.spawn(Echo, name="new")
+            await sees(page, "shop-2", "h1")
+            await sees(page, "new", ".rows")
+
+
+@pytest.mark.parametrize(
+    ("theme", "width"), [("light", 1440), ("dark", 1440), ("light", 420), ("dark", 420)]
+)
+async def test_axe_finds_nothing(
+    shop: ActorSystem, dashboard: Dashboard, theme: Any, width: int
+) -> None:
+    if not AXE.exists() and os.environ.get("HOLON_REQUIRE_SERVICES") != "1":
+        pytest.skip("axe-core is not there: see .ci/run")
+    shop.spawn(Fails, name="till").tell("pay")
+    stuck = shop.spawn(Stuck, name="mailer")
+    for word in ("welcome", "statement"):
+        stuck.tell(word)
+    async with (
+        Engine(system=shop) as engine,
+        opened(width, color_scheme=theme) as page,
+    ):
+        await page.goto(dashboard.address)
+        await page.wait_for_selector("#flows:not([hidden])")
+        await engine.execute(hostile, 1)
+        await page.wait_for_selector("#flows .graph")
+        await page.click(".rows >> text=mailer")
+        await page.wait_for_selector("#detail pre")
+        await sees(page, "/user/mailer has been handling str for")
+        assert await violations(page) == []
+
+
+async def test_the_pictures_of_the_manual_can_be_taken_anew(tmp_path: Path) -> None:
+    for path in await take_pictures(tmp_path):
+        assert (FOLDER / path.name).exists()
+        assert path.stat().st_size > 50_000  # an empty page has a tenth of it
