@@ -17,10 +17,12 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
-__all__ = ["THIS_VERSION", "Release", "unpack_last_release"]
+__all__ = ["THIS_VERSION", "WITH_WORKERS", "Release", "unpack_release"]
 
 ROOT = Path(__file__).parents[2]
 COMMIT = "fa66e218fbd8"
+# The last release had no services and no workers. This commit of the main branch has them.
+WITH_WORKERS = "597bd6b"
 
 
 @dataclass(frozen=True)
@@ -62,13 +64,14 @@ class Release:
 THIS_VERSION = Release(ROOT)
 
 
-def unpack_last_release(into: Path) -> Release | None:
-    """Unpack the last release in a folder, unless it is there already. Returns None if the history
-    of the repository does not have it, as in a source archive or a shallow clone.
+def unpack_release(into: Path, commit: str = COMMIT) -> Release | None:
+    """Unpack a version, by default the last release, in a folder, unless it is there already.
+    Returns None if the history of the repository does not have it, as in a source archive or a
+    shallow clone.
     """
-    folder = into / COMMIT
+    folder = into / commit
     if not folder.exists():
-        command = ["git", "archive", "--format=zip", COMMIT, "holon_actors", "transports"]
+        command = ["git", "archive", "--format=zip", commit, "holon_actors", "transports"]
         try:
             archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
         except (OSError, subprocess.CalledProcessError):

@@ -1,0 +1,126 @@
+"""Run the shop: `python examples/orders/run.py`, and `kill.py` beside it to disturb it.
+
+Each part is a process that is started again when it ends. Without HOLON_REDIS_URL and
+HOLON_KAFKA_BOOTSTRAP in the environment, `make services` starts the two servers. Orders are placed
+until all have come, 100 by default: `run.py 1000` takes longer.
+"""
+
+import asyncio
+import json
+import os
+import socket
+import sys
+import tempfile
+import time
+from asyncio.subprocess import DEVNULL, PIPE
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+
+from holon_actors.integrations.grpc import GrpcCallError, GrpcClient
+from holon_actors.integrations.http import HttpClient
+
+SHOP = Path(__file__).with_name("shop.py")
+HOLON = [sys.executable, "-m", "holon_actors.cli"]
+PARTS = Path(tempfile.gettempdir()) / f"holon-orders-{os.getuid()}.json"
+ITEMS = ("tea", "cake")
+
+
+def free_port() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return str(server.getsockname()[1])
+
+
+@asynccontextmanager
+async def services():
+    """Start a Redis and a Kafka, unless the environment has their addresses."""
+    if {"HOLON_REDIS_URL", "HOLON_KAFKA_BOOTSTRAP"} <= os.environ.keys():
+        yield
+        return
+    process = await asyncio.create_subprocess_exec("make", "services", stdout=PIPE)
+    try:
+        while not {"HOLON_REDIS_URL", "HOLON_KAFKA_BOOTSTRAP"} <= os.environ.keys():
+            name, _, value = (await process.stdout.readline()).decode().strip().partition("=")
+            os.environ[name] = value
+        yield
+    finally:
+        process.terminate()
+        await process.wait()
+
+
+async def keep_running(name: str, arguments: list[str], pids: dict[str, int]) -> None:
+    """Start a part again whenever it has ended."""
+    while True:
+        process = await asyncio.create_subprocess_exec(*HOLON, *arguments, stdout=DEVNULL)
+        pids[name] = process.pid
+        PARTS.write_text(json.dumps(pids))
+        try:
+            await process.wait()
+        finally:
+            if process.returncode is None:
+                process.terminate()
+                await process.wait()
+        print(f"{name} has ended, and starts again", flush=True)
+
+
+async def place(shop: HttpClient, desk: GrpcClient, number: int) -> float:
+    """Place an order, and wait for its receipt."""
+    name = f"{os.getpid()}-{number}"
+    wanted = {"name": name, "item": ITEMS[number % 2], "quantity": number}
+    await shop.call("/order", wanted, timeout=60.0, idempotency_key=name)
+    while True:
+        try:
+            if (total := await desk.call("receipt", name)) is not None:
+                return total
+        except GrpcCallError:
+            pass  # the desk starts again
+        await asyncio.sleep(0.05)
+
+
+async def main(count: int) -> None:
+    async with services(), AsyncExitStack() as stack:
+        admin = AIOKafkaAdminClient(bootstrap_servers=os.environ["HOLON_KAFKA_BOOTSTRAP"])
+        await admin.start()
+        await admin.create_topics([NewTopic(name, 2, 1) for name in ("orders", "orders.dead")])
+        await admin.close()
+        http, grpc = free_port(), free_port()
+        billing = [
+            "consume",
+            f"{SHOP}:bill",
+            "--topic=orders",
+            "--group=billing",
+            "--dlq=orders.dead",
+        ]
+        parts = {
+            "shop": ["serve", f"{SHOP}:order", f"--http={http}"],
+            "billing 1": billing,
+            "billing 2": billing,
+            "desk": ["serve", f"{SHOP}:receipt", f"--grpc={grpc}"],
+        }
+        pids: dict[str, int] = {}
+        running = [asyncio.ensure_future(keep_running(*part, pids)) for part in parts.items()]
+        try:
+            print("the shop is open", flush=True)
+            shop = await stack.enter_async_context(HttpClient(f"http://127.0.0.1:{http}"))
+            desk = await stack.enter_async_context(GrpcClient(f"127.0.0.1:{grpc}"))
+            began, orders = time.monotonic(), range(1, count + 1)
+            room = asyncio.Semaphore(10)
+
+            async def one(number: int) -> float:
+                async with room:
+                    return await place(shop, desk, number)
+
+            totals = await asyncio.gather(*map(one, orders))
+        finally:
+            for part in running:
+                part.cancel()
+            await asyncio.gather(*running, return_exceptions=True)
+            PARTS.unlink(missing_ok=True)
+        right = [number * (4.0 if number % 2 else 3.5) for number in orders]
+        assert totals == right
+        print(f"{count} orders, {count} receipts, in {time.monotonic() - began:.1f} s")
+
+
+if __name__ == "__main__":
+    asyncio.run(main(int(sys.argv[1]) if len(sys.argv) > 1 else 100))

@@ -1,0 +1,1 @@
+"""Ways in and out that other systems speak: HTTP, gRPC, Kafka and Redis."""

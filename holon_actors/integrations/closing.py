@@ -1,0 +1,27 @@
+"""The end of clients that are used in an `async with` block."""
+
+from __future__ import annotations
+
+from types import TracebackType
+from typing import Self
+
+__all__ = ["ClosedByBlock"]
+
+
+class ClosedByBlock:
+    """Makes `async with` close a client."""
+
+    async def close(self) -> None:
+        """Close the client."""
+        raise NotImplementedError
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        await self.close()

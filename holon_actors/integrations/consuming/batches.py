@@ -1,0 +1,141 @@
+"""Runs quick flows on several messages in one execution.
+
+The engine's work for an execution takes longer than such a flow, and a batch shares it. Each input
+is still checked as if it had come alone, and an error belongs to its message.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from holon_actors.flows import FlowInputError
+from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.runtime import Execution
+from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
+from holon_actors.trace_context import TraceContext
+
+__all__ = ["Answers", "Batches", "Pairs"]
+
+SIZE_MAX = 32  # as many as a slow one may hold up
+QUICK_S = 0.002  # for a whole batch: others wait meanwhile
+
+Answers = Sequence[tuple[Message, Answer]]
+Pairs = Sequence[tuple[Message, Any]]  # messages with their inputs
+
+
+class _Stopwatch:
+    """A clock that remembers when it was first and last read: a batch reads it as it runs."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self.first: float | None = None
+        self.last = 0.0
+
+    def __call__(self) -> float:
+        self.last = self._clock()
+        if self.first is None:
+            self.first = self.last
+        return self.last
+
+
+class Batches:
+    """Begins messages together. `answered` is called with the answers of those that have ended, and
+    `again` with those that have to begin anew.
+    """
+
+    def __init__(
+        self,
+        server: FlowServer,
+        settings: ConsumerSettings,
+        clock: Callable[[], float],
+        answered: Callable[[Answers], None],
+        again: Callable[[Pairs], None],
+    ) -> None:
+        self._server = server
+        self._settings = settings
+        self._clock = clock
+        self._answered = answered
+        self._again = again
+        self.size = 1  # as many messages as the flow does quickly
+
+    def takes(self, message: Message, call: Call) -> bool:
+        """Return whether a message may run together with others. If a batch is lost, its flows run
+        again, one by one. Async flows mostly wait, and do that side by side.
+        """
+        flow = self._settings.flow
+        if flow.is_async or flow.meta.at_most_once or message.attempts > 1:
+            return False
+        is_traced = call.trace is not None or call.baggage
+        return not is_traced and call.idempotency_key is None and call.timeout is None
+
+    def begin(self, pairs: Pairs) -> Execution[Any] | None:
+        """Run the flow on messages, one after the other. Returns what can be cancelled."""
+        watch = _Stopwatch(self._clock)
+        batch = Batch([value for _, value in pairs], watch)
+        call = Call(
+            flow=self._settings.name,
+            input=batch,
+            priority=self._settings.priority,
+            each=True,
+            on_span=partial(_note_span, pairs),
+        )
+        return self._server.begin(call, partial(self._ended, pairs, batch, watch, self._clock()))
+
+    def _ended(
+        self, pairs: Pairs, batch: Batch, watch: _Stopwatch, began: float, answer: Answer
+    ) -> None:
+        part = answer.value
+        if not isinstance(part, Part):
+            batch.stopped = True  # a thread goes on to its next message otherwise
+            self._failed(pairs, answer)
+            return
+        results, error = part.results, part.error
+        done = len(results) + (error is not None)
+        # Another process has a clock of its own.
+        took_s = self._clock() - began if watch.first is None else watch.last - watch.first
+        if error is None and done < len(pairs):  # the time of a batch was over
+            self.size = 1
+        elif took_s > QUICK_S:
+            self.size = max(1, self.size // 2)
+        elif done == self.size:
+            self.size = min(SIZE_MAX, 2 * self.size)
+        self._count(done - 1, took_s / done)
+        answers = [
+            (message, Answer(Code.OK, result))
+            for (message, _), result in zip(pairs, results, strict=False)
+        ]
+        if error is not None:
+            is_input = isinstance(error, FlowInputError)
+            code = Code.INVALID_INPUT if is_input else Code.FAILED
+            answers.append((pairs[done - 1][0], Answer(code, error=error)))
+        self._answered(answers)
+        self._begin_soon(pairs[done:])
+
+    def _failed(self, pairs: Pairs, answer: Answer) -> None:
+        """Take in that a batch was refused or lost. One message of it may be the reason."""
+        if len(pairs) == 1:
+            self._answered([(pairs[0][0], answer)])
+            return
+        self.size = 1
+        self._begin_soon(pairs)
+
+    def _begin_soon(self, pairs: Pairs) -> None:
+        """Begin messages, as many together as the flow does quickly."""
+        for first in range(0, len(pairs), self.size):
+            together = pairs[first : first + self.size]
+            asyncio.get_running_loop().call_soon(self._again, together)
+
+    def _count(self, more: int, seconds: float) -> None:
+        """Count each message in the metrics: the server has seen one call."""
+        statistics = self._server.statistics[self._settings.name]
+        for _ in range(more):
+            statistics.count(Code.OK, seconds)
+
+
+def _note_span(pairs: Pairs, span: TraceContext) -> None:
+    for message, _ in pairs:
+        message.note_span(span)

@@ -1,0 +1,186 @@
+"""The life of a consumer. An actor has its session, and begins a new one if that is stuck."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import Any
+
+from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
+from holon_actors.errors import ConfigError, HolonError
+from holon_actors.integrations.consuming.ending import end_tasks
+from holon_actors.integrations.consuming.metrics import read_consumer
+from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.source import Source
+from holon_actors.metric_values import Readings
+from holon_actors.runtime import Engine
+from holon_actors.serving import Catalog, FlowServer, IdempotencyStore, MemoryStore
+from holon_actors.serving.life import DRAIN_S, FlowServing
+
+__all__ = ["Consumer", "ConsumerStuck"]
+
+LOOK_S = 5.0  # between two looks at the progress
+STUCK_S = 60.0  # without any progress, though there is something to do
+CLOSE_S = 30.0
+_RESTARTS = OneForOne(max_restarts=1_000, window=3600.0, backoff=Backoff(initial=1.0, max=30.0))
+
+
+class ConsumerStuck(HolonError):
+    """A consumer has made no progress for a minute, though messages wait. It begins anew."""
+
+
+class Consumer(FlowServing):
+    """Runs a flow on the messages of a broker. Subclasses make the source."""
+
+    def __init__(
+        self,
+        settings: ConsumerSettings,
+        engine: Engine | None,
+        idempotency_store: IdempotencyStore | None,
+    ) -> None:
+        slots = settings.concurrency
+        self._settings = settings
+        self._engine = engine or Engine(max_concurrency=slots, queue_size=2 * slots)
+        self._store = idempotency_store
+        self._session: Session | None = None
+        self._keeper: ActorRef[Any] | None = None
+        self._has_drained = False
+        self.counts = {"done": 0, "failed": 0, "dead": 0}
+
+    def _make_source(self) -> Source:
+        raise NotImplementedError
+
+    async def start(self) -> None:
+        """Read from now on. While the broker is away, the consumer waits for it. Raises
+        `ConfigError` if it refuses the login, does not have what is to be read, or the consumer has
+        started before.
+        """
+        if self._started_engine:  # it has ended with the consumer
+            raise ConfigError(f"{type(self).__name__} has started before: make a new one")
+        await self._start_engine()
+        self._has_drained = False
+        loop = asyncio.get_running_loop()
+        self._begin(
+            FlowServer(
+                Catalog({self._settings.name: self._settings.flow}),
+                self._engine,
+                clock=loop.time,
+                rng=random.Random(),  # noqa: S311  # of trace ids
+                store=self._store or MemoryStore(loop.time),
+                timeout=self._settings.timeout,
+            )
+        )
+        opened: asyncio.Future[None] = loop.create_future()
+        child = Child(SessionActor, self, opened, shutdown=CLOSE_S)
+        self._keeper = self._engine.system.spawn(Supervisor, [child], _RESTARTS)
+        self._engine.system._metric_sources[self._read_metrics] = None
+        try:
+            await opened
+        except BaseException:
+            await self.stop()
+            raise
+
+    def _read_metrics(self, readings: Readings) -> None:
+        if self._session is not None:
+            now = self._engine.system.loop.time()
+            read_consumer(self._session, self.counts, now, readings)
+
+    def _new_session(self) -> Session:
+        assert self._server is not None
+        self._session = Session(
+            self._make_source(),
+            self._server,
+            self._settings,
+            self.counts,
+            clock=asyncio.get_running_loop().time,
+            rng=random.Random(),  # noqa: S311  # for pauses
+        )
+        return self._session
+
+    @property
+    def last_progress(self) -> float | None:
+        """The time of the event loop at which the broker has last answered."""
+        return None if self._session is None else self._session.last_turn
+
+    @property
+    def lag(self) -> int | None:
+        """How many messages wait that nobody has begun, as the broker said last. None if it did not
+        say.
+        """
+        return None if self._session is None else self._session.source.lag
+
+    async def drain(self, timeout: float = DRAIN_S) -> int:
+        """Read no more, and wait for the messages under way, for `timeout` seconds at most. Returns
+        the number of those that had to be given up: they come again.
+        """
+        self._is_leaving = True
+        try:
+            return 0 if self._session is None else await self._session.drain(timeout)
+        finally:
+            self._has_drained = True
+
+    async def stop(self) -> None:
+        """Drain, and leave the group. After a drain nothing is waited for again."""
+        try:
+            await self.drain(0.0 if self._has_drained else DRAIN_S)
+        finally:
+            keeper, self._keeper = self._keeper, None
+            if keeper is not None:
+                self._engine.system._metric_sources.pop(self._read_metrics, None)
+                keeper.stop()
+                await keeper.wait_stopped()
+            await self._end_engine()
+
+
+class _Ended:
+    """The session has ended by itself. No message for the wire."""
+
+
+class _Look:
+    """A timer message."""
+
+
+class SessionActor(Actor):
+    """Has a session. Whatever ends that is a failure, after which its supervisor starts it anew."""
+
+    def __init__(self, consumer: Consumer, opened: asyncio.Future[None]) -> None:
+        self._consumer = consumer
+        self._opened = opened  # done once the first session has tried to connect
+
+    def started(self) -> None:
+        """Begin a session."""
+        self._session = self._consumer._new_session()
+        self._task = self.system.loop.create_task(self._session.run(self._on_opened))
+        self._task.add_done_callback(lambda _: self.ref.tell(_Ended()))
+        self.schedule(LOOK_S, _Look(), every=LOOK_S)
+
+    def _on_opened(self) -> None:
+        if not self._opened.done():
+            self._opened.set_result(None)
+
+    def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        """Fail if the session has failed, or makes no progress."""
+        match message:
+            case _Ended():
+                self._on_end()
+            case _Look() if self._session.is_stuck(STUCK_S) and self._consumer.ready:
+                raise ConsumerStuck(f"{self._session.source.name}: no progress for {STUCK_S:g} s")
+            case _Look():
+                pass
+            case _:
+                self.unhandled(message)
+
+    def _on_end(self) -> None:
+        error = None if self._task.cancelled() else self._task.exception()
+        if error is None:
+            return  # it was drained
+        if not self._opened.done():
+            self._opened.set_exception(error)  # for who has started the consumer
+            return
+        raise error
+
+    async def stopped(self) -> None:
+        """End the session."""
+        await end_tasks(self._task)
+        await self._session.close()

@@ -1,0 +1,172 @@
+"""Decides which message begins next. Pure: messages in, messages out.
+
+- Messages with the same key run one after the other.
+- A source whose flow is slow leaves a slot for those that have nothing under way.
+- A message that may have ended its process runs alone, so that the next end tells which it was.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Set as AbstractSet
+from itertools import chain
+
+from holon_actors.integrations.consuming.message import Message
+
+__all__ = ["Intake"]
+
+
+class _Source:
+    """The messages of one partition or stream.
+
+    Invariant: `behind` has the keys of all messages that are under way or `ready`.
+    """
+
+    __slots__ = ("behind", "count", "halted_by", "ready", "under_way", "waiting")
+
+    def __init__(self) -> None:
+        self.waiting: deque[Message] = deque()
+        self.ready: deque[Message] = deque()  # whose key is free for them
+        self.behind: dict[bytes, deque[Message]] = {}
+        self.count = 0  # of all that have not begun
+        self.under_way = 0
+        self.halted_by: set[Message] = set()
+
+    def take(self) -> Message | None:
+        """Remove and return the next message whose key is free."""
+        if self.ready:
+            self.count -= 1
+            return self.ready.popleft()
+        while self.waiting:
+            message = self.waiting.popleft()
+            key = message.key
+            if key in self.behind:
+                self.behind[key].append(message)
+                continue
+            if key is not None:
+                self.behind[key] = deque()
+            self.count -= 1
+            return message
+        return None
+
+    def put_back(self, message: Message) -> None:
+        """Let a message that was taken be the next one."""
+        self.ready.appendleft(message)
+        self.count += 1
+
+    def left(self) -> Iterator[Message]:
+        """Yield the messages that have not begun."""
+        return chain(self.waiting, self.ready, *self.behind.values())
+
+    def free_key(self, key: bytes) -> None:
+        """Let the next message with a key begin."""
+        behind = self.behind[key]
+        if behind:
+            self.ready.append(behind.popleft())
+        else:
+            del self.behind[key]
+
+
+class Intake:
+    """The messages that have come, of which at most `slots` run at a time.
+
+    A message that waits for its next attempt rests: it keeps its slot and its key, but it does not
+    count as one that runs. Otherwise a message that always fails would hold up one that has to run
+    alone, and the other way round.
+    """
+
+    def __init__(self, slots: int) -> None:
+        self._slots = slots
+        self._sources: dict[Hashable, _Source] = {}
+        self._turns: deque[Hashable] = deque()  # whose turn it is
+        self._idle = 0  # sources that have nothing under way
+        self._alone: Message | None = None  # it runs, and may end the process
+        self.under_way = 0
+        self.resting: set[Message] = set()
+
+    def know(self, name: Hashable) -> _Source:
+        """Leave room for a source from now on, though it has no messages yet."""
+        source = self._sources.get(name)
+        if source is None:
+            source = self._sources[name] = _Source()
+            self._turns.append(name)
+            self._idle += 1
+        return source
+
+    def add(self, messages: Iterable[Message]) -> None:
+        """Take in messages, in their order."""
+        for message in messages:
+            source = self.know(message.source)
+            source.waiting.append(message)
+            source.count += 1
+
+    def next(self) -> Message | None:
+        """Return a message that begins now, or None if all have to wait."""
+        if self._alone is not None or self.under_way >= self._slots:
+            return None
+        for _ in range(len(self._turns)):
+            source = self._sources[self._turns[0]]
+            self._turns.rotate(-1)
+            if source.halted_by or not source.count or not self._has_room(source):
+                continue
+            message = source.take()
+            if message is None:
+                continue
+            if message.may_have_killed and self.under_way > len(self.resting):
+                source.put_back(message)
+                return None
+            self._idle -= not source.under_way
+            source.under_way += 1
+            self.under_way += 1
+            self._alone = message if message.may_have_killed else None
+            return message
+        return None
+
+    def _has_room(self, source: _Source) -> bool:
+        if not source.under_way:
+            return True
+        return self._slots - self.under_way > (1 if self._idle else 0)
+
+    def end(self, message: Message) -> None:
+        """Take in that a message runs no more."""
+        self.under_way -= 1
+        self.rest(message, rests=False)
+        source = self._sources.get(message.source)
+        if source is None:
+            return  # it was removed meanwhile
+        source.halted_by.discard(message)
+        source.under_way -= 1
+        self._idle += not source.under_way
+        if message.key is not None:
+            source.free_key(message.key)
+
+    def rest(self, message: Message, *, rests: bool = True) -> None:
+        """Take in that a message under way waits for its next attempt, or does so no more."""
+        (self.resting.add if rests else self.resting.discard)(message)
+        if message is self._alone:
+            self._alone = None  # the process has survived it
+
+    def halt(self, message: Message) -> None:
+        """Begin no more messages of a source until this one of it has ended."""
+        if message.source in self._sources:
+            self._sources[message.source].halted_by.add(message)
+
+    def remove(self, source: Hashable) -> None:
+        """Forget a source. What runs of it has still to end."""
+        found = self._sources.pop(source, None)
+        if found is not None:
+            self._turns.remove(source)
+            self._idle -= not found.under_way
+            for message in found.left():
+                message.has_begun = False  # though its attempt may have been counted ahead
+
+    @property
+    def sources(self) -> AbstractSet[Hashable]:
+        """All sources that had messages, and were not removed."""
+        return self._sources.keys()
+
+    def count(self, source: Hashable) -> int:
+        """Return how many messages of a source have not begun."""
+        found = self._sources.get(source)
+        return 0 if found is None else found.count

@@ -1,0 +1,54 @@
+"""What consumers know of a record of Kafka or an entry of Redis."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from holon_actors.trace_context import TraceContext
+
+__all__ = ["Message", "Settled"]
+
+# Headers that are about the flow's run. The others are passed on with its result.
+_NOT_PASSED_ON = frozenset({"idempotency-key", "request-timeout", "holon-letter"})
+
+
+@dataclass(slots=True, eq=False)
+class Message:
+    """A message, and how often the flow has begun on it."""
+
+    source: Hashable  # a partition or a stream
+    place: str  # for logs and letters, such as "offset 17"
+    content: bytes | None
+    origin: Any  # as the client library has it
+    key: bytes | None = None  # messages with the same key keep their order
+    headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
+    attempts: int = 1  # this one included
+    has_begun: bool = False  # this attempt
+    traceparent: bytes | None = None  # of the flow's run, if that is recorded
+
+    def note_span(self, span: TraceContext) -> None:
+        """Let the result go on with the trace below this span."""
+        self.traceparent = span.traceparent.encode()
+
+    def passes_on(self, header: str) -> bool:
+        """Return whether the result gets a header of the message."""
+        name = header.lower()
+        return name not in _NOT_PASSED_ON and (name != "traceparent" or self.traceparent is None)
+
+    @property
+    def may_have_killed(self) -> bool:
+        """Whether several processes had the message, and nobody knows what became of it."""
+        return self.attempts > 2
+
+
+@dataclass(slots=True, eq=False)
+class Settled:
+    """A message that is done, with what has to be written for it."""
+
+    message: Message
+    result: bytes | None = None  # for the output
+    reason: str | None = None  # of a dead letter
+    written: bool = False  # a source may be interrupted between two steps
+    stack: str = ""  # of the error that `reason` names

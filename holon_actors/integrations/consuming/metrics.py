@@ -1,0 +1,44 @@
+"""The metrics of consumers, by the topic or stream that they read."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from holon_actors.integrations.consuming.session import Session
+from holon_actors.metric_values import Metric, Readings
+
+__all__ = ["METRICS", "read_consumer"]
+
+SOURCE = ("source",)
+MESSAGES = Metric(
+    "holon_consumer_messages_total",
+    "counter",
+    "Messages that are done or dead letters, and attempts that have failed.",
+    ("source", "outcome"),
+)
+UNDER_WAY = Metric(
+    "holon_consumer_messages_under_way", "gauge", "Messages that a flow runs on.", SOURCE
+)
+LAG = Metric("holon_consumer_lag", "gauge", "Messages that nobody has begun.", SOURCE)
+SILENT = Metric(
+    "holon_consumer_silent_seconds",
+    "gauge",
+    "The time since the broker has last answered.",
+    SOURCE,
+    largest=True,
+)
+
+METRICS = (MESSAGES, UNDER_WAY, LAG, SILENT)
+
+
+def read_consumer(
+    session: Session, counts: Mapping[str, int], now: float, readings: Readings
+) -> None:
+    """Add what a consumer does."""
+    source = session.source
+    for outcome, count in counts.items():
+        readings.add(MESSAGES, count, source.name, outcome)
+    readings.add(UNDER_WAY, session.intake.under_way, source.name)
+    if source.lag is not None:
+        readings.add(LAG, source.lag, source.name)
+    readings.add(SILENT, now - session.last_turn, source.name)

@@ -1,0 +1,385 @@
+"""Runs a flow on the messages of a source, until it is ended or fails.
+
+Flows end in any order, and `Intake` says which message begins next. Those that are done go to the
+source in the order in which they ended, many at once if it is slow.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
+from functools import partial
+from typing import Any, TypeVar
+
+from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
+from holon_actors.integrations.consuming.ending import end_tasks
+from holon_actors.integrations.consuming.fate import Fate, fate_of, pause_s
+from holon_actors.integrations.consuming.intake import Intake
+from holon_actors.integrations.consuming.message import Message, Settled
+from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.settling import AWAY_S, Outbox, away_s, log_away
+from holon_actors.integrations.consuming.source import Source
+from holon_actors.random_source import RandomSource
+from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
+
+__all__ = ["Session"]
+
+# Attempts of which nobody knows the end. From the third one on a message runs alone, and one such
+# end proves little: whoever restarts processes quickly hits good messages, too.
+LOST_MAX = 5
+UNSETTLED_MAX = 2_000  # messages that are done, and wait for the broker
+
+_logger = logging.getLogger("holon_actors")
+
+T = TypeVar("T")
+
+
+class Session:
+    """One connection, from `run` to `close`."""
+
+    def __init__(
+        self,
+        source: Source,
+        server: FlowServer,
+        settings: ConsumerSettings,
+        counts: dict[str, int],
+        *,
+        clock: Callable[[], float],
+        rng: RandomSource,
+    ) -> None:
+        self.source = source
+        self.intake = Intake(settings.concurrency)
+        self.last_turn = clock()  # when the source has last returned, with or without messages
+        self.last_message = clock()
+        self._server = server
+        self._settings = settings
+        self._counts = counts
+        self._clock = clock
+        self._rng = rng
+        self._batches = Batches(server, settings, clock, self._on_answers, self._begin_together)
+        self._running: dict[Message, Any] = {}  # with what can be cancelled, once they have begun
+        self._given_up: set[Message] = set()
+        self._changed = asyncio.Event()  # set whenever something has ended
+        self._outbox = Outbox(source, counts, rng, self._changed.set)
+        self._error: BaseException | None = None  # of a task that works on a message
+        self._is_pumping = False
+        self._reader: asyncio.Future[None] | None = None
+        self._writer: asyncio.Future[None] | None = None
+
+    # --- life ---
+
+    async def run(self, opened: Callable[[], None]) -> None:
+        """Read until `drain`. `opened` is called once the first attempt to connect has ended.
+        Raises whatever is no outage of the broker.
+        """
+        loop = asyncio.get_running_loop()
+        await self._patiently(partial(self.source.open, self), opened)
+        opened()
+        self._writer = loop.create_task(self._outbox.run())
+        self._reader = loop.create_task(self._read())
+        tasks = self._reader, self._writer
+        for task in (await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED))[0]:
+            if not task.cancelled():
+                task.result()
+        if self._error is not None:
+            raise self._error
+
+    async def drain(self, timeout: float) -> int:
+        """Read no more, and wait for what is under way. Returns how many messages had to be given
+        up: they come again.
+        """
+        if self._reader is None:
+            return 0
+        await end_tasks(self._reader)
+        left = await self.release(None, timeout)
+        await self._within(AWAY_S, self.source.flush())
+        return left
+
+    async def close(self) -> None:
+        """Give up what is left, and disconnect."""
+        await end_tasks(self._reader, self._writer)
+        for name in tuple(self.intake.sources):  # else what is given up makes room for more
+            self.intake.remove(name)
+        for message in tuple(self._running):
+            self._give_up(message)
+        await self.source.close()
+
+    async def _within(self, seconds: float, awaitable: Awaitable[None]) -> None:
+        try:
+            async with asyncio.timeout(seconds):
+                await awaitable
+        except Exception as error:  # noqa: BLE001  # what was not told comes again
+            _logger.warning("%s: the broker was not told what is done: %r", self.source.name, error)
+
+    def is_stuck(self, patience_s: float) -> bool:
+        """Return whether the source should have brought something long ago."""
+        now = self._clock()
+        if now - self.last_turn > patience_s:
+            return True
+        is_idle = not (self._running or self._outbox or self.intake.under_way)
+        return bool(self.source.lag) and is_idle and now - self.last_message > patience_s
+
+    # --- reading ---
+
+    async def _patiently(
+        self, attempt: Callable[[], Awaitable[T]], failed: Callable[[], None] = lambda: None
+    ) -> T:
+        """Await something again and again while the broker is away."""
+        while True:
+            try:
+                return await attempt()
+            except self.source.away as error:
+                log_away(self.source, error)
+                self.last_turn = self._clock()
+                failed()
+                await asyncio.sleep(away_s(self._rng))
+
+    async def _read(self) -> None:
+        while True:
+            await self._patiently(self._read_once)
+
+    async def _read_once(self) -> None:
+        messages = await self.source.read(self)
+        self.last_turn = self._clock()
+        if messages:
+            self.last_message = self.last_turn
+            self.intake.add(messages)
+            self._begin_next()
+
+    @property
+    def has_room(self) -> bool:
+        """Whether more messages may be read. If the broker takes no results, there is none."""
+        return len(self._outbox) < UNSETTLED_MAX
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether messages run, or wait to be settled."""
+        return len(self._running) > len(self.intake.resting) or bool(self._outbox)
+
+    async def wait_for_change(self, seconds: float) -> None:
+        """Wait until a message has ended, for so long at most."""
+        self._changed.clear()
+        try:
+            async with asyncio.timeout(seconds):
+                await self._changed.wait()
+        except TimeoutError:
+            pass
+
+    # --- one message ---
+
+    def _begin_next(self) -> None:
+        """Begin all messages that may. Flows that end at once lead here again."""
+        if self._is_pumping:
+            return
+        self._is_pumping = True
+        try:
+            while taken := self._take():
+                for together in taken.values():
+                    self._begin_together(together)
+        finally:
+            self._is_pumping = False
+
+    def _begin_together(self, pairs: Pairs) -> None:
+        """Run messages in one execution, without those that were given up before they began."""
+        left = []
+        for message, value in pairs:
+            if message in self._given_up:
+                self._forget(message)
+            else:
+                self._running[message] = None
+                left.append((message, value))
+        if left:
+            execution = self._batches.begin(left)
+            for message, _ in left:
+                self._note(message, execution)
+
+    def _note(self, message: Message, execution: Any) -> None:
+        """Remember what can be cancelled. The message may have ended already, or wait for its next
+        attempt.
+        """
+        if self._running.get(message, self) is None:
+            self._running[message] = execution
+
+    def _take(self) -> dict[Hashable, list[tuple[Message, Any]]]:
+        """Return the next messages that run together, by their source: a slow one holds up no other
+        source. Begins those that run by themselves.
+        """
+        taken: dict[Hashable, list[tuple[Message, Any]]] = {}
+        left = self._batches.size
+        while left and (message := self.intake.next()) is not None:
+            call = self._prepared(message)
+            if call is None:
+                continue
+            if self._batches.takes(message, call):
+                taken.setdefault(message.source, []).append((message, call.input))
+                left -= 1
+            else:
+                self._run(message, call)
+        return taken
+
+    def _prepared(self, message: Message) -> Call | None:
+        """Return the call for a message, or settle it if there can be none."""
+        settings = self._settings
+        message.has_begun = True
+        if message.attempts > max(settings.max_attempts, LOST_MAX) and self._keeps_letter(message):
+            earlier = f"each of {message.attempts - 1} attempts has ended its process, or was lost"
+            self._settle(Settled(message, reason=earlier))
+            return None
+        if settings.runs_once and message.attempts > 1:
+            self._on_fate(message, Fate("dead", str(OutcomeUnknown(settings.name))), None)
+            return None
+        try:
+            return settings.call_of(message)
+        except Exception as error:  # noqa: BLE001  # whatever is wrong with it, others go on
+            self._on_fate(message, Fate("dead", str(error) or repr(error)), None)
+            return None
+
+    def _run(self, message: Message, call: Call) -> None:
+        call.on_span = message.note_span
+        if call.idempotency_key is not None:
+            self._work(message, self._answer(message, call))
+            return
+        self._running[message] = None
+        self._note(message, self._server.begin(call, partial(self._on_answer, message)))
+
+    def _work(self, message: Message, work: Coroutine[Any, Any, None]) -> None:
+        """Work on a message in a task. Its error ends the session: the message comes again."""
+
+        def end(task: asyncio.Task[None]) -> None:
+            if task.cancelled() or (error := task.exception()) is None:
+                return
+            _logger.warning("%s, %s: %r", self.source.name, message.place, error)
+            self._error = self._error or error
+            self._forget(message)
+            if self._reader is not None:
+                self._reader.cancel()
+
+        task = self._running[message] = asyncio.ensure_future(work)
+        task.add_done_callback(end)
+
+    async def _answer(self, message: Message, call: Call) -> None:
+        self._on_answer(message, await self._server.answer(call))
+
+    def _on_answers(self, answers: Answers) -> None:
+        """Take in how messages of a batch have ended, and only then begin the next ones."""
+        is_pumping, self._is_pumping = self._is_pumping, True
+        try:
+            for message, answer in answers:
+                self._on_answer(message, answer)
+        finally:
+            self._is_pumping = is_pumping
+        self._begin_next()
+
+    def _on_answer(self, message: Message, answer: Answer) -> None:
+        if message in self._given_up:
+            self._forget(message)
+            return
+        most = 1 if self._settings.runs_once else self._settings.max_attempts
+        fate = fate_of(answer, message.attempts, most)
+        result = None
+        if fate.verdict == "done":
+            try:
+                result = self._settings.result_of(message, answer.value)
+            except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
+                fate = Fate("dead", f"the result cannot be written: {error}")
+        self._on_fate(message, fate, result)
+
+    def _on_fate(self, message: Message, fate: Fate, result: bytes | None) -> None:
+        if fate.verdict == "done":
+            self._settle(Settled(message, result))
+        elif fate.verdict == "dead" and self._keeps_letter(message):
+            self._settle(Settled(message, reason=fate.reason, stack=fate.stack))
+        elif message.source not in self.intake.sources:
+            self._forget(message)  # it comes again, here or at another member
+        else:
+            if fate.counts:
+                self._counts["failed"] += 1
+                _logger.warning("%s, %s: %s", self.source.name, message.place, fate.reason)
+            if fate.verdict == "dead" and self._settings.halts:
+                self.intake.halt(message)
+            self._work(message, self._try_again(message, fate))
+            self.intake.rest(message)
+            self._begin_next()
+
+    def _keeps_letter(self, message: Message) -> bool:
+        """Return whether a message can become a dead letter. If not, it is never skipped."""
+        if not self._settings.keeps_letters:
+            return False
+        refusal = self.source.letter_refusal(message)
+        if refusal is not None:
+            _logger.error("%s, %s: %s", self.source.name, message.place, refusal)
+        return refusal is None
+
+    async def _try_again(self, message: Message, fate: Fate) -> None:
+        """Begin anew after a pause. The message keeps its slot: if all fail, none are added."""
+        await asyncio.sleep(pause_s(message.attempts, self._rng))
+        self.intake.rest(message, rests=False)
+        if fate.counts:
+            if not await self._patiently(partial(self.source.begin_again, message)):
+                self._forget(message)
+                return
+            message.attempts += 1
+        call = self._prepared(message)
+        if call is not None:
+            self._run(message, call)
+
+    # --- the end of a message ---
+
+    def _settle(self, settled: Settled) -> None:
+        message = settled.message
+        self._running.pop(message, None)
+        self._outbox.put(settled)
+        self.intake.end(message)
+        self._changed.set()
+        self._begin_next()
+
+    def _forget(self, message: Message) -> None:
+        """Take in that a message is another member's, or comes again."""
+        self._given_up.discard(message)
+        if self._running.pop(message, self) is not self:
+            self.intake.end(message)
+            self._changed.set()
+            self._begin_next()
+
+    # --- partitions that go to other members ---
+
+    async def release(self, sources: Collection[Hashable] | None, timeout: float) -> int:
+        """Begin nothing more of some sources, or of all, and wait for what is under way. Returns
+        how many messages had to be given up.
+        """
+        for name in tuple(self.intake.sources if sources is None else sources):
+            self.intake.remove(name)
+        for message in tuple(self.intake.resting):
+            if _is_of(message, sources):
+                self._give_up(message)
+
+        def left() -> list[Message]:
+            return [each for each in (*self._running, *self._outbox) if _is_of(each, sources)]
+
+        ends = self._clock() + timeout
+        while left() and (rest_s := ends - self._clock()) > 0:
+            await self.wait_for_change(rest_s)
+        given_up = [message for message in tuple(self._running) if _is_of(message, sources)]
+        for message in given_up:
+            self._give_up(message)
+        while any(message in self._running for message in given_up):
+            await self.wait_for_change(AWAY_S)
+        return len(left()) + len(given_up)
+
+    def _give_up(self, message: Message) -> None:
+        """Cancel a flow, or the wait for its next attempt."""
+        work = self._running[message]
+        # An attempt that was not let end counts nowhere, unless the flow may run only once.
+        message.has_begun = message.has_begun and self._settings.runs_once
+        if isinstance(work, asyncio.Task):  # an execution is a future, too
+            work.cancel()
+            self._forget(message)
+            return
+        self._given_up.add(message)
+        if work is not None:
+            work.cancel()
+
+
+def _is_of(message: Message, sources: Collection[Hashable] | None) -> bool:
+    return sources is None or message.source in sources

@@ -1,0 +1,132 @@
+"""The settings that all consumers have."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from holon_actors.errors import ConfigError, ResultNotJson
+from holon_actors.flows import Flow
+from holon_actors.flows import flow as make_flow
+from holon_actors.flows.json_input import InputTypes
+from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format
+from holon_actors.runtime.options import check_seconds, check_whole, level_of
+from holon_actors.runtime.trace_context import TraceContext
+from holon_actors.serving import Call, Catalog, NameNeeded
+from holon_actors.typed_values.served_values import with_bytes
+from holon_actors.typed_values.units import parse_duration
+
+__all__ = ["ConsumerSettings", "FormatName"]
+
+OVERHEAD = 100  # bytes of a message, and of each header, at most
+FormatName = Literal["json", "msgpack", "bytes"]
+_FORMATS = {"json": JSON, "msgpack": MSGPACK, "bytes": BYTES}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConsumerSettings:
+    """What to do with each message."""
+
+    flow: Flow[Any, Any]
+    name: str  # in the metrics
+    types: InputTypes
+    format: Format
+    concurrency: int
+    max_attempts: int
+    timeout: float
+    priority: Any
+    has_output: bool
+    keeps_letters: bool  # else a message that always fails is tried again without end
+    runs_once: bool  # the flow must not run again on a message, whatever became of it
+    halts: bool  # and then the messages behind it wait
+    message_max: int | None  # bytes that the broker takes
+
+    @classmethod
+    def of(
+        cls,
+        flow: Any,
+        *,
+        owner: str,
+        format: FormatName,  # noqa: A002  # the name that users know
+        concurrency: int,
+        max_attempts: int,
+        timeout: float,
+        priority: Any,
+        output: str | None,
+        letters: str | None,
+        halts: bool,
+        message_max: int | None = None,
+    ) -> ConsumerSettings:
+        """Check the arguments of a consumer. Raises `ConfigError` that names the one."""
+        check_whole(f"{owner}(concurrency", concurrency, 1)
+        check_whole(f"{owner}(max_attempts", max_attempts, 1)
+        check_seconds("timeout", timeout)
+        level_of(priority)
+        if format not in _FORMATS:
+            raise ConfigError(f"format={format!r}: json, msgpack or bytes")
+        made: Flow[Any, Any] = flow if isinstance(flow, Flow) else make_flow(flow)
+        return cls(
+            flow=made,
+            name=_name_of(made),
+            types=InputTypes(made),
+            format=_FORMATS[format],
+            concurrency=concurrency,
+            max_attempts=max_attempts,
+            timeout=timeout,
+            priority=priority,
+            has_output=output is not None,
+            keeps_letters=letters is not None,
+            runs_once=made.meta.at_most_once,
+            halts=halts,
+            message_max=message_max,
+        )
+
+    def call_of(self, message: Message) -> Call:
+        """Return the call of the flow for a message. Raises whatever is wrong with that."""
+        headers = message.headers
+        value: Any = message.content
+        if value or (value is not None and self.format is BYTES):  # no bytes are bytes, too
+            value = self.types.fit(self.format.read(value, self.types.exact)).value
+        else:
+            value = None
+        call = Call(flow=self.name, input=value, priority=self.priority)
+        if headers:
+            timeout = headers.get("request-timeout")
+            call.idempotency_key = headers.get("idempotency-key") or None
+            if call.idempotency_key is not None:
+                call.convert = self._to_store
+            call.timeout = None if timeout is None else parse_duration(timeout, "request-timeout")
+            call.trace = TraceContext.from_headers(headers)
+            call.baggage = headers.get("baggage", "")
+        return call
+
+    def _to_store(self, result: Any) -> Any:
+        """Return a result without its classes, which a store of answers would refuse."""
+        try:
+            return with_bytes(result)
+        except (ResultNotJson, ValueError):
+            return result if self.has_output else None
+
+    def result_of(self, message: Message, value: Any) -> bytes | None:
+        """Return what to write for a flow's result. Raises whatever is wrong with that."""
+        if not self.has_output:
+            return None
+        result = self.format.write(value)
+        if self.message_max is not None:
+            size = OVERHEAD + len(result) + len(message.key or b"")
+            size += 0 if message.traceparent is None else OVERHEAD
+            for name, text in message.headers.items():
+                size += OVERHEAD + len(name.encode()) + len(text.encode())
+            if size > self.message_max:
+                raise ContentError(f"{len(result):,} bytes are more than a message may have")
+        return result
+
+
+def _name_of(made: Flow[Any, Any]) -> str:
+    """Return the flow's own name. Compositions and lambdas have none."""
+    try:
+        Catalog([made])
+    except NameNeeded:
+        return "flow"
+    return made.meta.name

@@ -1,0 +1,45 @@
+"""What a broker has to offer to a `Session`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Protocol
+
+from holon_actors.integrations.consuming.message import Message, Settled
+
+if TYPE_CHECKING:
+    from holon_actors.integrations.consuming.session import Session
+
+__all__ = ["Source"]
+
+
+class Source(Protocol):
+    """One connection to a broker, as a member of a group.
+
+    Errors of the kinds in `away` say that the broker cannot be reached at the moment.
+    """
+
+    name: str  # of the topic or stream, for logs
+    away: tuple[type[Exception], ...]
+    lag: int | None  # messages that nobody has worked on yet, as far as is known
+
+    async def open(self, session: Session) -> None:
+        """Connect. Raises `ConfigError` for what no later attempt can mend."""
+
+    async def read(self, session: Session) -> Sequence[Message]:
+        """Return new messages. Waits for a moment if there are none, or no room for them."""
+
+    async def begin_again(self, message: Message) -> bool:
+        """Count one more attempt. Returns False if the message is another member's by now."""
+
+    def letter_refusal(self, message: Message) -> str | None:
+        """Return why the broker would not take the dead letter of a message, or None."""
+
+    async def settle(self, done: Sequence[Settled]) -> None:
+        """Write what messages have left, and only then say that they are done."""
+
+    async def flush(self) -> None:
+        """Tell the broker of all that is done, before the end."""
+
+    async def close(self) -> None:
+        """Disconnect, within seconds also from a broker that is away."""

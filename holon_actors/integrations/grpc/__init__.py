@@ -1,0 +1,20 @@
+"""Flows over gRPC."""
+
+from holon_actors.integrations.grpc.client import GrpcClient
+from holon_actors.integrations.grpc.errors import (
+    GrpcCallError,
+    GrpcCallTimeout,
+    GrpcServerUnreachable,
+)
+from holon_actors.integrations.grpc.proto_file import proto_of
+from holon_actors.integrations.grpc.server import GrpcServer, server_credentials
+
+__all__ = [
+    "GrpcCallError",
+    "GrpcCallTimeout",
+    "GrpcClient",
+    "GrpcServer",
+    "GrpcServerUnreachable",
+    "proto_of",
+    "server_credentials",
+]

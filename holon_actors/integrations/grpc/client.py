@@ -1,0 +1,119 @@
+"""A client for flows that are served over gRPC. It learns their messages from the server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.errors import MissingExtra
+from holon_actors.integrations.closing import ClosedByBlock
+from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
+from holon_actors.integrations.grpc.proto_file import SERVICE
+from holon_actors.runtime.trace_context import current_trace
+from holon_actors.serving import Code, StreamNeeded
+from holon_actors.tracer import hop
+
+if TYPE_CHECKING:
+    import grpc
+
+    from holon_actors.integrations.grpc.learned import Method
+
+__all__ = ["GrpcClient"]
+
+TIMEOUT_S = 30.0
+
+
+class GrpcClient(ClosedByBlock):
+    """Calls the flows of a `GrpcServer` at an address such as "127.0.0.1:3001".
+
+    `credentials` are those of `grpc.ssl_channel_credentials`. `metadata` goes with each
+    call, such as `{"authorization": "Bearer TOKEN"}`. Use it as `async with
+    GrpcClient(address) as client:`, or call `close` in the end. Raises `MissingExtra` without
+    grpcio.
+    """
+
+    def __init__(
+        self,
+        address: str,
+        *,
+        service: str = SERVICE,
+        credentials: grpc.ChannelCredentials | None = None,
+        metadata: Mapping[str, str] | None = None,
+    ) -> None:
+        try:
+            from holon_actors.integrations.grpc.learned import Service  # noqa: PLC0415  # an extra
+        except ImportError as error:
+            raise MissingExtra("grpc", "GrpcClient") from error
+        self._service = Service(address, service, credentials, [*(metadata or {}).items()])
+        self._learning = asyncio.Lock()
+
+    async def _method(self, flow: str) -> Method:
+        async with self._learning:
+            if flow not in self._service.methods:  # the first call, or a flow that is new there
+                await self._service.learn()
+        if flow not in self._service.methods:
+            there = ", ".join(sorted(self._service.methods)) or "none"
+            text = f"no flow {flow!r} is served here; there is {there}"
+            raise GrpcCallError(text, Code.NOT_FOUND)
+        return self._service.methods[flow]
+
+    async def call(
+        self,
+        flow: str,
+        data: Any = None,
+        *,
+        timeout: float = TIMEOUT_S,
+        idempotency_key: str | None = None,
+    ) -> Any:
+        """Return the result of a flow. Raises `GrpcCallError`, and of its kinds `GrpcCallTimeout`
+        and `GrpcServerUnreachable`.
+        """
+        ends = asyncio.get_running_loop().time() + timeout
+        with self._service.errors_of(flow):
+            method = await self._learned_in_time(flow, timeout)
+            if method.streams:
+                raise GrpcCallError(str(StreamNeeded(flow)), Code.INVALID_INPUT)
+            left_s = ends - asyncio.get_running_loop().time()
+            request = method.encoded(data)
+            with hop(f"rpc {flow}"):
+                metadata = self._metadata(idempotency_key)
+                reply = await method.invoke(request, timeout=left_s, metadata=metadata)
+            return method.result_of(reply)
+
+    async def stream(
+        self, flow: str, data: Any = None, *, timeout: float = TIMEOUT_S
+    ) -> AsyncGenerator[Any, None]:
+        """Yield the items of a flow that is a generator. Raises the errors of `call`."""
+        ends = asyncio.get_running_loop().time() + timeout
+        with self._service.errors_of(flow):
+            method = await self._learned_in_time(flow, timeout)
+            request = method.encoded(data)
+            left_s = ends - asyncio.get_running_loop().time()
+            call = method.invoke_stream(request, timeout=left_s, metadata=self._metadata(None))
+            try:
+                async for item in call:
+                    yield method.result_of(item)
+            finally:
+                call.cancel()  # if the caller reads no more
+
+    async def _learned_in_time(self, flow: str, timeout: float) -> Method:
+        try:
+            async with asyncio.timeout(timeout):
+                return await self._method(flow)
+        except TimeoutError:
+            text = f"{flow}: no answer within {timeout:g} s"
+            raise GrpcCallTimeout(text, Code.TIMED_OUT) from None
+
+    def _metadata(self, key: str | None) -> list[tuple[str, str]]:
+        metadata = [*self._service.metadata]
+        if key is not None:
+            metadata.append(("idempotency-key", key))
+        trace = current_trace.get()
+        if trace is not None:
+            metadata += trace.headers().items()
+        return metadata
+
+    async def close(self) -> None:
+        """Close the connection."""
+        await self._service.channel.close()

@@ -1,0 +1,101 @@
+"""Makes a service of protocol buffers from the types of flows.
+
+A flow `add(x: int, y: int)` becomes the method `add`, which takes an `addRequest` with the fields
+`x` and `y` and returns an `addReply` with the field `result`. Fields are numbered in the order of
+the parameters: add new ones at the end, so that clients that know the old ones go on.
+
+Protocol buffers cannot tell an empty list from one that was left out, nor null from a field that
+was. A field has its own type only if both mean the same to the flow. Any other field, and what has
+no type in protocol buffers, is a `google.protobuf.Value`, which is any JSON value.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from google.protobuf import descriptor_pb2, struct_pb2
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows.schema import item_schema
+from holon_actors.integrations.grpc.field_types import FieldTypes, json_name, names_fit
+from holon_actors.integrations.grpc.requests import RequestFields
+from holon_actors.serving import Catalog, ServedFlow
+
+__all__ = ["file_of", "methods_of", "split_name"]
+
+_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
+
+
+def split_name(service: str) -> tuple[str, str]:
+    """Return package and name of a service. Raises `ConfigError` if it has none of each."""
+    package, _, name = service.rpartition(".")
+    if not all(_NAME.fullmatch(part) for part in (*package.split("."), name)):
+        raise ConfigError(f"service {service!r}: use a package and a name, such as 'shop.Flows'")
+    return package, name
+
+
+def methods_of(catalog: Catalog) -> dict[str, ServedFlow]:
+    """Return the flows by the names of their methods. Of several versions, the one added last has
+    the name of the flow, and the others also their version: `add_1_2`.
+    """
+    found: dict[str, ServedFlow] = {}
+    for served in catalog:
+        name = served.name
+        if catalog.find(name) is not served:
+            name = f"{name}_{re.sub(r'[^A-Za-z0-9]', '_', served.version or 'unversioned')}"
+        if not _NAME.fullmatch(name):
+            raise ConfigError(
+                f"flow {served.name!r}: a method of gRPC has letters, digits and _: give it"
+                " another name"
+            )
+        if name in found:
+            raise ConfigError(f"two flows would be the method {name!r} of gRPC: rename one")
+        found[name] = served
+    return found
+
+
+def file_of(service: str, methods: Mapping[str, ServedFlow]) -> tuple[Any, set[str]]:
+    """Return the description of a service, and the full names of the fields of requests that are
+    null if they are left out. Raises `ConfigError` for a name that cannot be one.
+    """
+    package, service_name = split_name(service)
+    made = descriptor_pb2.FileDescriptorProto(
+        name=f"{package}.proto", package=package, syntax="proto3"
+    )
+    made.dependency.append(struct_pb2.DESCRIPTOR.name)
+    described = made.service.add(name=service_name)
+    nullable: set[str] = set()
+    for name, served in methods.items():
+        fields = RequestFields.of(served)
+        _check_names(served.name, fields.schemas)
+        request = made.message_type.add(name=f"{name}Request")
+        types = FieldTypes(package, request)
+        types.add(fields.schemas, fields.required)
+        nullable |= types.nullable
+        result = item_schema(served.flow) if served.streams else served.flow.output_schema()
+        reply = made.message_type.add(name=f"{name}Reply")
+        FieldTypes(package, reply, is_reply=True).add({"result": result or {}}, {"result"})
+        described.method.add(
+            name=name,
+            input_type=f".{package}.{request.name}",
+            output_type=f".{package}.{reply.name}",
+            server_streaming=served.streams,
+        )
+    return made, nullable
+
+
+def _check_names(flow: str, names: Iterable[str]) -> None:
+    """Refuse parameters that cannot be fields beside each other."""
+    seen: dict[str, str] = {}
+    for name in names:
+        if not names_fit([name]):
+            raise ConfigError(
+                f"flow {flow!r}, parameter {name!r}: a field of gRPC has letters, digits and _"
+            )
+        other = seen.setdefault(json_name(name), name)
+        if other != name:
+            raise ConfigError(
+                f"flow {flow!r}: gRPC cannot tell the parameters {other!r} and {name!r} apart"
+            )

@@ -1,0 +1,203 @@
+"""Gives the fields of a message their types, from JSON Schemas."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from google.protobuf import descriptor_pb2
+
+__all__ = ["FieldTypes", "json_name", "names_fit"]
+
+Field = descriptor_pb2.FieldDescriptorProto
+_SCALARS = {
+    "integer": Field.TYPE_INT64,
+    "number": Field.TYPE_DOUBLE,
+    "string": Field.TYPE_STRING,
+    "boolean": Field.TYPE_BOOL,
+}
+_FORMATS = {
+    "binary": Field.TYPE_BYTES,
+    "duration": Field.TYPE_DOUBLE,  # seconds, as in JSON
+}
+_IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_UNKNOWN = object()
+
+
+def json_name(name: str) -> str:
+    """Return the name that a field has in JSON. It must be the only one in its message."""
+    return re.sub(r"_+(.?)", lambda found: found[1].upper(), name)
+
+
+def names_fit(names: Collection[str]) -> bool:
+    """Return whether one message can have fields with these names."""
+    fit = all(_IDENTIFIER.fullmatch(name) for name in names)
+    return fit and len({json_name(name) for name in names}) == len(names)
+
+
+@dataclass(frozen=True, slots=True)
+class _Type:
+    number: int
+    name: str = ""  # of a message
+    many: str = ""  # "list" or "map"
+
+
+_VALUE = _Type(Field.TYPE_MESSAGE, ".google.protobuf.Value")
+
+
+class FieldTypes:
+    """Adds fields to a request or reply. The types of its flow are messages within it, each of
+    them once, so that a type may refer to itself.
+    """
+
+    def __init__(self, package: str, root: Any, *, is_reply: bool = False) -> None:
+        self._root = root
+        self._path = f".{package}.{root.name}"
+        self._is_reply = is_reply
+        self.nullable: set[str] = set()  # full names of fields that are null if left out
+        self._definitions: Mapping[str, Any] = {}  # those seen last, by name
+        self._made: dict[str, str] = {}  # paths of messages, by the text of their schemas
+        self._names = {"google"}  # it would hide the package
+
+    def add(self, schemas: Mapping[str, Any], required: Collection[str]) -> None:
+        """Add fields by name, numbered in their order."""
+        self._names |= {name for each in schemas for name in (each, _entry_name(each))}
+        self._fill(self._root, self._path, schemas, required)
+
+    def _fill(
+        self, message: Any, path: str, schemas: Mapping[str, Any], required: Collection[str]
+    ) -> None:
+        oneofs = set(schemas)
+        for number, (name, schema) in enumerate(schemas.items(), 1):
+            found = self._type(schema, name, is_required=self._is_reply or name in required)
+            if found.many == "map" and _entry_name(name) in schemas:
+                found = _VALUE  # the message of its entries would have the name of a field
+            field = message.field.add(name=name, number=number, label=Field.LABEL_OPTIONAL)
+            field.type = found.number
+            if found.name:
+                field.type_name = found.name
+            if self._resolved(schema)[1]:
+                self.nullable.add(f"{path[1:]}.{name}")
+            if found.many:
+                field.label = Field.LABEL_REPEATED
+            if found.many == "map":
+                _add_entry(message, path, field)
+            elif not found.many and found.number != Field.TYPE_MESSAGE:
+                # Tells a zero that was sent from a parameter that was left out.
+                field.proto3_optional = True
+                field.oneof_index = len(message.oneof_decl)
+                message.oneof_decl.add(name=_unused(f"_{name}", oneofs, "X{}"))
+
+    def _type(self, schema: Any, name: str, *, is_required: bool) -> _Type:
+        """Return the type of a field."""
+        kind, is_nullable = self._resolved(schema)
+        found = self._single(kind, name) or self._many(kind, name)
+        if found is None:
+            return _VALUE
+        default = _UNKNOWN if is_required else schema.get("default", _UNKNOWN)
+        if found.many:
+            # Where the default is unknown, it is made by a function: most often `list`.
+            is_clear = not is_nullable and (default is _UNKNOWN or _is_empty(default))
+        else:
+            is_clear = not is_nullable or default is _UNKNOWN or default is None
+        return found if is_clear else _VALUE
+
+    def _single(self, kind: Mapping[str, Any], name: str) -> _Type | None:
+        """Return the type of a scalar or an object with known fields."""
+        of_schema = kind.get("type")
+        if of_schema == "string" and kind.get("format") in _FORMATS:
+            return _Type(_FORMATS[kind["format"]])
+        if type(of_schema) is str and of_schema in _SCALARS:
+            return _Type(_SCALARS[of_schema])
+        fields = kind.get("properties")
+        if of_schema != "object" or not fields or kind.get("additionalProperties"):
+            return None
+        return _Type(Field.TYPE_MESSAGE, self._message(kind, name)) if names_fit(fields) else None
+
+    def _many(self, kind: Mapping[str, Any], name: str) -> _Type | None:
+        """Return the type of a list or a dict. Their items cannot be null, nor lists."""
+        many, items = {
+            "array": ("list", kind.get("items")),
+            "object": ("map", kind.get("additionalProperties")),
+        }.get(str(kind.get("type")), ("", None))
+        if not isinstance(items, dict) or "prefixItems" in kind or kind.get("properties"):
+            return None
+        item, is_nullable = self._resolved(items)
+        found = None if is_nullable else self._single(item, name)
+        return None if found is None else _Type(found.number, found.name, many)
+
+    def _message(self, schema: Mapping[str, Any], field: str) -> str:
+        """Return the path of the message for a type."""
+        text = json.dumps([schema, self._reached(schema, {})], sort_keys=True, default=str)
+        if text not in self._made:
+            title = str(schema.get("title", ""))
+            title = re.sub(r"\W+", "_", title, flags=re.ASCII) or field
+            name = _unused(title if _IDENTIFIER.fullmatch(title) else field, self._names, "{}_")
+            nested = self._root.nested_type.add(name=name)
+            path = self._made[text] = f"{self._path}.{name}"
+            self._fill(nested, path, schema["properties"], schema.get("required", ()))
+        return self._made[text]
+
+    def _reached(self, schema: Any, found: dict[str, Any]) -> dict[str, Any]:
+        """Add the definitions that a schema refers to, as their names may mean something else in
+        the next parameter.
+        """
+        if isinstance(schema, dict):
+            name = str(schema.get("$ref", "")).rpartition("/")[2]
+            if name in self._definitions and name not in found:
+                found[name] = self._definitions[name]
+                self._reached(found[name], found)
+            for key, part in schema.items():
+                if key != "$defs":
+                    self._reached(part, found)
+        elif isinstance(schema, list):
+            for part in schema:
+                self._reached(part, found)
+        return found
+
+    def _resolved(self, schema: Any) -> tuple[Mapping[str, Any], bool]:
+        """Return what a schema refers to, without null, and whether null is allowed."""
+        is_nullable = False
+        while True:
+            if "$defs" in schema:
+                self._definitions = {**self._definitions, **schema["$defs"]}
+            if "$ref" in schema:
+                schema = self._definitions.get(schema["$ref"].rpartition("/")[2], {})
+                continue
+            choices = schema.get("anyOf", ())
+            others = [each for each in choices if each.get("type") != "null"]
+            is_nullable |= len(others) < len(choices)
+            if len(others) != 1:
+                return schema, is_nullable
+            schema = others[0]
+
+
+def _add_entry(message: Any, path: str, field: Any) -> None:
+    """Make a field a map from texts to what its type is."""
+    entry = message.nested_type.add(name=_entry_name(field.name))
+    entry.options.map_entry = True
+    entry.field.add(name="key", number=1, label=Field.LABEL_OPTIONAL, type=Field.TYPE_STRING)
+    value = entry.field.add(name="value", number=2, label=Field.LABEL_OPTIONAL, type=field.type)
+    if field.type_name:
+        value.type_name = field.type_name
+    field.type, field.type_name = Field.TYPE_MESSAGE, f"{path}.{entry.name}"
+
+
+def _entry_name(field: str) -> str:
+    name = json_name(field)
+    return f"{name[:1].upper()}{name[1:]}Entry"
+
+
+def _unused(name: str, names: set[str], change: str) -> str:
+    """Return a name that is not in `names`, and add it there."""
+    while name in names:
+        name = change.format(name)
+    names.add(name)
+    return name
+
+
+def _is_empty(default: Any) -> bool:
+    return isinstance(default, list | tuple | dict | set | frozenset) and not default

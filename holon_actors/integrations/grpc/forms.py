@@ -1,0 +1,227 @@
+"""Converts between Python values and the messages of requests and replies.
+
+Each type of message has a `Form`, which is made once and knows how to read and write its fields.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Mapping
+from dataclasses import dataclass, fields, is_dataclass
+from typing import Any
+
+from google.protobuf import message_factory
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+
+from holon_actors.integrations.grpc.json_value import read_value, write_value
+from holon_actors.integrations.grpc.misfits import Misfit
+from holon_actors.integrations.grpc.scalars import SCALARS
+from holon_actors.typed_values.served_values import model_values, served_plain
+from holon_actors.typed_values.to_json import ResultNotJson, plain
+
+__all__ = ["Form"]
+
+_VALUE = "google.protobuf.Value"
+
+
+@dataclass(slots=True)
+class _Field:
+    name: str
+    many: str  # "list", "map" or ""
+    is_nullable: bool  # None if it is left out
+    read: Callable[[Any], Any] | None  # None: the value is the field's own
+    exact: type | None  # values of this type need no conversion
+    convert: Callable[[Any], Any]  # for a scalar
+    fill: Callable[[Any, Any], None] | None  # for a message
+
+
+class Form:
+    """The fields of one type of message.
+
+    `nullable` has the full names of the fields that are None if they are left out. Without it that
+    is so of all, as in replies. If the form `is_strict`, it refuses keys that no field takes.
+    """
+
+    def __init__(
+        self,
+        described: Descriptor,
+        nullable: Container[str] | None = None,
+        *,
+        is_strict: bool = False,
+        known: dict[str, Form] | None = None,
+    ) -> None:
+        self.message: Any = message_factory.GetMessageClass(described)
+        self._is_strict = is_strict
+        known = {} if known is None else known
+        known[described.full_name] = self  # before the fields, as a type may refer to itself
+
+        def form_of(part: Descriptor) -> Form:
+            form = known.get(part.full_name)
+            return form or Form(part, nullable, is_strict=is_strict, known=known)
+
+        self._fields = {field.name: _field(field, nullable, form_of) for field in described.fields}
+
+    # --- reading ---
+
+    def read(self, message: Any) -> dict[str, Any]:
+        """Return the values in a message. Fields that were left out are not there, unless they are
+        nullable or have many values.
+        """
+        values = {}
+        for name, field in self._fields.items():
+            if field.many:
+                values[name] = _read_many(field, getattr(message, name))
+            elif message.HasField(name):
+                value = getattr(message, name)
+                values[name] = value if field.read is None else field.read(value)
+            elif field.is_nullable:
+                values[name] = None
+        return values
+
+    # --- writing ---
+
+    def write(self, values: Mapping[str, Any]) -> Any:
+        """Return a message with these values. Raises `Misfit`."""
+        message = self.message()
+        self.fill(message, values)
+        return message
+
+    def fill(self, message: Any, value: Any) -> None:
+        """Put an object in a message. Raises `Misfit`."""
+        values = _values_of(value)
+        if (
+            self._is_strict
+            and isinstance(value, Mapping)
+            and not self._fields.keys() >= values.keys()
+        ):
+            name = next(name for name in values if name not in self._fields)
+            raise Misfit(f"no such field; there is {', '.join(self._fields)}", (name,))
+        for name, field in self._fields.items():
+            if name in values:
+                self._set_checked(message, field, values[name])
+
+    def write_only(self, name: str, value: Any) -> Any:
+        """Return a message with one field set. Raises `Misfit`."""
+        message = self.message()
+        self._set_checked(message, self._fields[name], value)
+        return message
+
+    def _set_checked(self, message: Any, field: _Field, value: Any) -> None:
+        try:
+            self._set(message, field, value)
+        except Misfit as error:
+            raise error.within(field.name) from None
+        except ResultNotJson as error:
+            raise Misfit(f"{error.reason}, at {error.path}", (field.name,)) from None
+        except RecursionError:
+            raise Misfit("nested too deeply, or contains itself", (field.name,)) from None
+
+    @staticmethod
+    def _set(message: Any, field: _Field, value: Any) -> None:
+        name = field.name
+        if field.many == "list":
+            _add_items(field, getattr(message, name), value)
+        elif field.many == "map":
+            _add_entries(field, getattr(message, name), value)
+        elif field.fill is not None:
+            if value is not None or field.fill is _fill_value:
+                part = getattr(message, name)
+                part.SetInParent()
+                field.fill(part, value)
+        elif value is not None:
+            if type(value) is field.exact:
+                try:
+                    setattr(message, name, value)
+                    return
+                except ValueError:
+                    pass  # the conversion says what is wrong
+            setattr(message, name, field.convert(value))
+
+
+def _is_repeated(field: FieldDescriptor) -> bool:
+    if hasattr(field, "is_repeated"):
+        return bool(field.is_repeated)
+    return bool(field.label == field.LABEL_REPEATED)  # protobuf before 6.31
+
+
+def _field(
+    field: FieldDescriptor, nullable: Container[str] | None, form_of: Callable[[Descriptor], Form]
+) -> _Field:
+    """Return how to read and write a field."""
+    name, many, inner = field.name, "list" if _is_repeated(field) else "", field
+    is_nullable = nullable is None or field.full_name in nullable
+    if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        many, inner = "map", field.message_type.fields_by_name["value"]
+    described = inner.message_type
+    if described is None:
+        exact, convert = SCALARS[inner.type]
+        return _Field(name, many, is_nullable, None, exact, convert, None)
+    if described.full_name == _VALUE:
+        is_nullable = nullable is None  # null is a value of its own
+        return _Field(name, many, is_nullable, read_value, None, plain, _fill_value)
+    form = form_of(described)
+    return _Field(name, many, is_nullable, form.read, None, plain, form.fill)
+
+
+def _read_many(field: _Field, found: Any) -> Any:
+    read = field.read
+    if field.many == "map":
+        return {key: found[key] if read is None else read(found[key]) for key in found}
+    return list(found) if read is None else [read(item) for item in found]
+
+
+def _fill_value(message: Any, value: Any) -> None:
+    try:
+        write_value(message, served_plain(value))
+    except UnicodeEncodeError:
+        raise Misfit("a text has half a surrogate pair in it") from None
+
+
+def _add_items(field: _Field, target: Any, value: Any) -> None:
+    items = value if isinstance(value, list | tuple) else served_plain(value)
+    if not isinstance(items, list | tuple):
+        raise Misfit(f"takes a list, got {type(value).__name__}")
+    if field.fill is None:
+        try:
+            target.extend(items)
+            return
+        except (TypeError, ValueError):
+            del target[:]  # some need a conversion
+    at = 0
+    try:
+        for at, item in enumerate(items):  # noqa: B007  # read by the handler
+            if field.fill is None:
+                target.append(field.convert(item))
+            else:
+                field.fill(target.add(), item)
+    except Misfit as error:
+        raise error.within(at) from None
+
+
+def _add_entries(field: _Field, target: Any, value: Any) -> None:
+    entries = value if isinstance(value, Mapping) else served_plain(value)
+    if not isinstance(entries, Mapping):
+        raise Misfit(f"takes an object, got {type(value).__name__}")
+    for key, item in entries.items():
+        name = key if isinstance(key, str) else next(iter(plain({key: None})))
+        try:
+            if field.fill is None:
+                target[name] = field.convert(item)
+            else:
+                field.fill(target[name], item)
+        except Misfit as error:
+            raise error.within(name) from None
+
+
+def _values_of(value: Any) -> Mapping[str, Any]:
+    """Return the fields of an object by name."""
+    if isinstance(value, Mapping):
+        return value
+    if is_dataclass(value) and not isinstance(value, type):
+        return {field.name: getattr(value, field.name) for field in fields(value)}
+    if callable(getattr(value, "model_dump", None)):
+        found = model_values(value)
+    else:
+        found = served_plain(value)
+    if not isinstance(found, dict):
+        raise Misfit(f"takes an object, got {type(value).__name__}")
+    return found

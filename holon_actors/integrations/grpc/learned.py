@@ -1,0 +1,122 @@
+"""What a client has learned of a service, by reflection."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import grpc
+from google.protobuf import descriptor_database, descriptor_pb2, descriptor_pool
+from google.protobuf.message import DecodeError
+from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
+
+from holon_actors.flows import FlowInputError
+from holon_actors.integrations.grpc.errors import GrpcCallError
+from holon_actors.integrations.grpc.forms import Form
+from holon_actors.integrations.grpc.misfits import Misfit
+from holon_actors.integrations.grpc.statuses import error_of
+from holon_actors.serving import Code
+
+__all__ = ["Method", "Service"]
+
+_OPTIONS = [("grpc.max_receive_message_length", -1)]  # a result has the size that it has
+
+
+class Method:
+    """A flow at a server."""
+
+    def __init__(self, channel: grpc.aio.Channel, path: str, described: Any) -> None:
+        self.streams: bool = described.server_streaming
+        self.invoke = channel.unary_unary(path)
+        self.invoke_stream = channel.unary_stream(path)
+        self._flow: str = described.name
+        self._names = [field.name for field in described.input_type.fields]
+        self._takes_objects = any(field.message_type for field in described.input_type.fields)
+        self._request = Form(described.input_type, is_strict=True)
+        self._reply = Form(described.output_type)
+
+    def encoded(self, data: Any) -> bytes:
+        """Return the request for an input. Raises `FlowInputError`."""
+        try:
+            return bytes(self._request.write(self._fields_of(data)).SerializeToString())
+        except Misfit as error:
+            parameter, *more = error.path or (None,)
+            reason = str(Misfit(error.reason, tuple(more)))
+            name = None if parameter is None else str(parameter)
+            raise FlowInputError(self._flow, name, reason) from None
+
+    def _fields_of(self, data: Any) -> dict[str, Any]:
+        """Return the values of the fields. The input rule of flows holds: a flow with one parameter
+        takes the input as it is, one with several a list or a dict.
+        """
+        names = self._names
+        if not names:
+            return {}
+        if len(names) == 1:
+            # Text, a number or a list of them is never a dict: it has to be the parameter's name.
+            is_named = isinstance(data, dict) and data.keys() == {names[0]}
+            return data if is_named and not self._takes_objects else {names[0]: data}
+        if isinstance(data, dict):
+            return data
+        values = data if isinstance(data, list | tuple) else [data]
+        if len(values) > len(names):
+            raise Misfit(f"takes at most {len(names)} values ({', '.join(names)})")
+        return {} if data is None else dict(zip(names, values, strict=False))
+
+    def result_of(self, reply: bytes) -> Any:
+        """Return the result in a reply."""
+        try:
+            message = self._reply.message.FromString(reply)
+        except DecodeError:
+            text = f"{self._flow}: the reply is malformed, or nested too deeply"
+            raise GrpcCallError(text, Code.FAILED) from None
+        return self._reply.read(message)["result"]
+
+
+class Service:
+    """The methods of a service, once `learn` has asked for them."""
+
+    def __init__(
+        self,
+        address: str,
+        name: str,
+        credentials: grpc.ChannelCredentials | None,
+        metadata: list[tuple[str, str]],
+    ) -> None:
+        self.name = name
+        self.metadata = metadata  # of each call
+        self.channel = (
+            grpc.aio.insecure_channel(address, _OPTIONS)
+            if credentials is None
+            else grpc.aio.secure_channel(address, credentials, _OPTIONS)
+        )
+        self.methods: dict[str, Method] = {}
+
+    async def learn(self) -> None:
+        """Ask the server for the description of the service."""
+        stub = reflection_pb2_grpc.ServerReflectionStub(self.channel)
+        asked = reflection_pb2.ServerReflectionRequest(file_containing_symbol=self.name)
+        files = descriptor_database.DescriptorDatabase()
+        async for answer in stub.ServerReflectionInfo(iter([asked]), metadata=self.metadata):
+            for each in answer.file_descriptor_response.file_descriptor_proto:
+                files.Add(descriptor_pb2.FileDescriptorProto.FromString(each))
+        try:
+            found = descriptor_pool.DescriptorPool(files).FindServiceByName(self.name)
+        except KeyError:
+            text = f"no service {self.name!r} is described there"
+            raise GrpcCallError(text, Code.NOT_FOUND) from None
+        self.methods = {
+            method.name: Method(self.channel, f"/{self.name}/{method.name}", method)
+            for method in found.methods
+        }
+
+    @contextmanager
+    def errors_of(self, flow: str) -> Iterator[None]:
+        """Raise errors of the channel, and of the input, as `GrpcCallError`."""
+        try:
+            yield
+        except FlowInputError as error:
+            raise GrpcCallError(str(error), Code.INVALID_INPUT) from None
+        except grpc.aio.AioRpcError as error:
+            raise error_of(flow, error) from None

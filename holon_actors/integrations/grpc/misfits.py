@@ -1,0 +1,23 @@
+"""The error of a value that a field of a message cannot hold."""
+
+from __future__ import annotations
+
+from holon_actors.errors import HolonError
+
+__all__ = ["Misfit"]
+
+
+class Misfit(HolonError, TypeError, ValueError):
+    """A value does not fit a field. `path` has the fields, indexes and keys that lead to it."""
+
+    def __init__(self, reason: str, path: tuple[str | int, ...] = ()) -> None:
+        super().__init__(reason, path)
+        self.reason = reason
+        self.path = path
+
+    def within(self, step: str | int) -> Misfit:
+        """Return the error as the value around sees it."""
+        return Misfit(self.reason, (step, *self.path))
+
+    def __str__(self) -> str:
+        return f"{'.'.join(map(str, self.path))}: {self.reason}" if self.path else self.reason

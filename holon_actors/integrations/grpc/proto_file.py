@@ -1,0 +1,23 @@
+"""The `.proto` file of flows, for clients in other languages."""
+
+from __future__ import annotations
+
+from holon_actors.errors import MissingExtra
+from holon_actors.serving import Catalog
+from holon_actors.serving.catalog import Flows
+
+__all__ = ["SERVICE", "proto_of"]
+
+SERVICE = "holon.Flows"
+
+
+def proto_of(flows: Flows, service: str = SERVICE) -> str:
+    """Return the text of the `.proto` file that a `GrpcServer` of these flows follows. Raises
+    `MissingExtra` without grpcio, and `ConfigError` for a name that gRPC cannot have.
+    """
+    try:
+        from holon_actors.integrations.grpc import descriptors, proto_text  # noqa: PLC0415
+    except ImportError as error:
+        raise MissingExtra("grpc", "proto_of") from error
+    file, _ = descriptors.file_of(service, descriptors.methods_of(Catalog(flows)))
+    return proto_text.proto_text(file)

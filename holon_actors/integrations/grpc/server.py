@@ -1,0 +1,157 @@
+"""Serves flows over gRPC."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import socket
+from collections.abc import Collection
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from holon_transports import EndpointInUse
+
+from holon_actors.errors import MissingExtra
+from holon_actors.integrations.grpc.proto_file import SERVICE
+from holon_actors.runtime import Engine
+from holon_actors.runtime.options import check_seconds
+from holon_actors.serving import (
+    Catalog,
+    FlowServer,
+    IdempotencyStore,
+    MemoryStore,
+    json_encoding,
+)
+from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.serving.catalog import Flows
+from holon_actors.serving.life import FlowServing
+from holon_actors.typed_values.units import parse_size
+
+if TYPE_CHECKING:
+    import grpc
+
+__all__ = ["GrpcServer", "server_credentials"]
+
+MAX_CONCURRENCY = 200
+QUEUE_SIZE = 200
+STOP_S = 1.0  # for answers on their way, and for those who watch the health
+
+
+class GrpcServer(FlowServing):
+    """Serves flows as methods of one gRPC service, from `start` to `stop`, or within `async with`.
+
+    - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
+    - `flows`: by the names of their methods, or as a list.
+    - `engine`: runs the flows; by default one of the server's own, for 200 at a time.
+    - `service`: the name of the service, with its package.
+    - `credentials`: for TLS, see `server_credentials`.
+    - `max_body`: of a request, in bytes or as "4MiB".
+    - `idempotency_store`: keeps the answers of calls with a key; by default the memory.
+    - `tokens`: callers have to send one of them, as `authorization: Bearer TOKEN` in the metadata.
+      Health checks need none.
+    - `drain_delay`: how many seconds of a drain calls are still taken, once health checks know.
+
+    Raises `MissingExtra` without grpcio, and `ConfigError` for a name that gRPC cannot have.
+    """
+
+    def __init__(
+        self,
+        *,
+        flows: Flows,
+        port: int = 0,
+        host: str = "127.0.0.1",
+        engine: Engine | None = None,
+        service: str = SERVICE,
+        credentials: grpc.ServerCredentials | None = None,
+        max_body: int | str = "4MiB",
+        idempotency_store: IdempotencyStore | None = None,
+        tokens: Collection[str] = (),
+        drain_delay: float = 0.0,
+    ) -> None:
+        try:
+            from holon_actors.integrations.grpc.methods import Methods  # noqa: PLC0415  # an extra
+        except ImportError as error:
+            raise MissingExtra("grpc", "GrpcServer") from error
+        self.host = host
+        self.port = port
+        self.service = service
+        self._catalog = Catalog(flows)
+        self._methods = Methods(service, self._catalog)
+        self._max_body = parse_size(max_body, "max_body")
+        self._credentials = credentials
+        self._store = idempotency_store
+        self._tokens = BearerTokens(tokens)
+        check_seconds("drain_delay", drain_delay)
+        self._drain_delay_s = drain_delay
+        self._engine = engine or Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
+        self._listener: grpc.aio.Server | None = None
+
+    async def start(self) -> None:
+        """Listen. Raises `EndpointInUse`, which is an `OSError`, if that cannot be."""
+        _check_free(self.host, self.port)
+        clock = asyncio.get_running_loop().time
+        flows = FlowServer(
+            self._catalog,
+            self._engine,
+            clock=clock,
+            rng=random.Random(),  # noqa: S311  # of trace ids
+            store=self._store or MemoryStore(clock),
+            encoding=json_encoding,
+        )
+        server = self._methods.server(flows, self._max_body, self._tokens)
+        try:
+            if self._credentials is None:
+                self.port = server.add_insecure_port(self.address)
+            else:
+                self.port = server.add_secure_port(self.address, self._credentials)
+        except RuntimeError as error:
+            raise EndpointInUse(self.address, "gRPC cannot listen there") from error
+        await self._start_engine()
+        self._listener = server
+        self._begin(flows)
+        await server.start()
+        await self._methods.become_ready()
+
+    @property
+    def address(self) -> str:
+        """Where the server listens, such as "127.0.0.1:3001"."""
+        host = f"[{self.host.strip('[]')}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}"
+
+    async def _tell_end(self) -> None:
+        await self._methods.become_unready()
+
+    async def stop(self) -> None:
+        """Drain, and end."""
+        try:
+            await self.drain()
+        finally:
+            if self._listener is not None:
+                await self._listener.stop(STOP_S)
+            await self._end_engine()
+
+
+def _check_free(host: str, port: int) -> None:
+    """Raise `EndpointInUse` with the reason, which gRPC only logs."""
+    try:
+        family, kind, *_, address = socket.getaddrinfo(
+            host.strip("[]"), port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )[0]
+        with socket.socket(family, kind) as one:
+            one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            one.bind(address)
+    except OSError as error:
+        raise EndpointInUse(f"{host}:{port}", str(error.strerror)) from error
+
+
+def server_credentials(certificate: str, key: str, clients: str | None = None) -> Any:
+    """Return what a server needs for TLS, from the paths of PEM files. With `clients`, a file of
+    authorities, only callers with a certificate of theirs are let in.
+    """
+    try:
+        import grpc  # noqa: PLC0415  # an extra
+    except ImportError as error:
+        raise MissingExtra("grpc", "server_credentials") from error
+    pair = Path(key).read_bytes(), Path(certificate).read_bytes()
+    roots = None if clients is None else Path(clients).read_bytes()
+    return grpc.ssl_server_credentials([pair], roots, require_client_auth=roots is not None)

@@ -1,0 +1,101 @@
+"""The outcome of calls as gRPC has it: a status, and details that clients can read."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from google.protobuf import any_pb2, duration_pb2
+from google.rpc import code_pb2, error_details_pb2, status_pb2
+from grpc_status import rpc_status
+
+from holon_actors.flows import FlowInputError
+from holon_actors.integrations.grpc.errors import (
+    GrpcCallError,
+    GrpcCallTimeout,
+    GrpcServerUnreachable,
+)
+from holon_actors.integrations.grpc.misfits import Misfit
+from holon_actors.serving import Answer, Code
+
+__all__ = ["error_of", "status_of"]
+
+_DOMAIN = "holon"
+_TEXT_MAX = 1000  # bytes; the headers of an answer have room for 8 kB, and some are sent thrice
+_CODES = {
+    Code.NOT_FOUND: code_pb2.UNIMPLEMENTED,
+    Code.INVALID_INPUT: code_pb2.INVALID_ARGUMENT,
+    Code.OVERLOADED: code_pb2.RESOURCE_EXHAUSTED,
+    Code.DRAINING: code_pb2.UNAVAILABLE,
+    Code.TIMED_OUT: code_pb2.DEADLINE_EXCEEDED,
+    Code.CANCELLED: code_pb2.CANCELLED,
+    Code.FAILED: code_pb2.UNKNOWN,
+    Code.OUTCOME_UNKNOWN: code_pb2.ABORTED,
+    Code.KEY_IN_USE: code_pb2.ABORTED,
+    Code.KEY_REUSED: code_pb2.INVALID_ARGUMENT,
+}
+# What gRPC itself answers, and proxies. Nobody knows there whether the flow has run.
+_FOREIGN = {
+    code_pb2.UNIMPLEMENTED: Code.NOT_FOUND,
+    code_pb2.INVALID_ARGUMENT: Code.INVALID_INPUT,
+    code_pb2.RESOURCE_EXHAUSTED: Code.INVALID_INPUT,  # the message is too large
+    code_pb2.UNAVAILABLE: Code.OUTCOME_UNKNOWN,
+    code_pb2.DEADLINE_EXCEEDED: Code.TIMED_OUT,
+    code_pb2.CANCELLED: Code.CANCELLED,
+    code_pb2.ABORTED: Code.OUTCOME_UNKNOWN,
+}
+
+
+def status_of(answer: Answer, flow: str) -> Any:
+    """Return the status of a call that has no result. The text of a flow's own error stays
+    inside.
+    """
+    error = answer.error
+    if isinstance(error, Misfit):
+        text = f"flow {flow!r} returned what its reply cannot hold: {error}"
+    elif answer.code is Code.FAILED:
+        text = f"flow {flow!r} has failed"
+    else:
+        text = str(error or answer.code.value)
+    status = status_pb2.Status(code=_CODES[answer.code], message=_short(text))
+    _add(status, error_details_pb2.ErrorInfo(reason=answer.code.value, domain=_DOMAIN))
+    if isinstance(error, FlowInputError):
+        violation = error_details_pb2.BadRequest.FieldViolation(
+            field=_short(error.parameter or ""), description=_short(error.reason)
+        )
+        _add(status, error_details_pb2.BadRequest(field_violations=[violation]))
+    if answer.retry_after is not None:
+        pause = duration_pb2.Duration()
+        pause.FromMilliseconds(max(1, int(answer.retry_after * 1000)))
+        _add(status, error_details_pb2.RetryInfo(retry_delay=pause))
+    return status
+
+
+def error_of(flow: str, error: Any) -> GrpcCallError:
+    """Return the error for the caller, from that of a channel."""
+    status = rpc_status.from_call(error)
+    number = error.code().value[0]
+    code, retry_after, is_ours = _FOREIGN.get(number, Code.FAILED), None, False
+    info, pause = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
+    for detail in () if status is None else status.details:
+        if detail.Unpack(info) and info.domain == _DOMAIN and info.reason in set(Code):
+            code, is_ours = Code(info.reason), True
+        if detail.Unpack(pause):
+            retry_after = pause.retry_delay.ToMilliseconds() / 1000
+    kind = GrpcCallTimeout if code is Code.TIMED_OUT else GrpcCallError
+    if number == code_pb2.UNAVAILABLE and not is_ours:
+        kind = GrpcServerUnreachable
+    return kind(f"{flow}: {error.details()}", code, retry_after)
+
+
+def _short(text: str) -> str:
+    """Return a text that fits in headers. Half surrogate pairs cannot be encoded."""
+    data = text.encode("utf-8", "replace")
+    if len(data) <= _TEXT_MAX:
+        return data.decode()
+    return f"{data[:_TEXT_MAX].decode('utf-8', 'ignore')}..."
+
+
+def _add(status: Any, detail: Any) -> None:
+    packed = any_pb2.Any()
+    packed.Pack(detail)
+    status.details.append(packed)

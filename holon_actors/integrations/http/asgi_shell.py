@@ -1,0 +1,153 @@
+"""Carries requests of ASGI servers to the application, and its responses back."""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+
+from holon_actors.integrations.http.body_reading import Limits, read_within
+from holon_actors.integrations.http.messages import CallerLeft, ContentError, Request, Response
+
+__all__ = ["asgi_app"]
+
+Answer = Callable[[Request], Awaitable[Response]]
+Receive = Callable[[], Awaitable[dict[str, Any]]]
+Send = Callable[[dict[str, Any]], Awaitable[None]]
+Stop = Callable[[], Awaitable[None]]
+
+_GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
+
+
+def asgi_app(answer: Answer, limits: Limits, stop: Stop) -> Callable[..., Awaitable[None]]:
+    """Return an ASGI application. It needs no start-up event, and answers one that comes. `stop` is
+    awaited at the shut-down event, which only an application gets that is not mounted in another.
+    """
+
+    async def app(scope: dict[str, Any], receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan":
+            await _live(receive, send, stop)
+        elif scope["type"] == "http":
+            await _Exchange(scope, receive, send, limits).run(answer)
+        elif scope["type"] == "websocket":
+            await receive()
+            await send({"type": "websocket.close"})
+
+    return app
+
+
+async def _live(receive: Receive, send: Send, stop: Stop) -> None:
+    while True:
+        event = (await receive())["type"]
+        if event == "lifespan.shutdown":
+            await stop()
+        await send({"type": f"{event}.complete"})
+        if event == "lifespan.shutdown":
+            return
+
+
+class _Exchange:
+    """A request and its response. A caller that leaves cancels the answer."""
+
+    def __init__(self, scope: dict[str, Any], receive: Receive, send: Send, limits: Limits) -> None:
+        self._scope = scope
+        self._receive = receive
+        self._send = send
+        self._limits = limits
+        self._headers: dict[str, str] = {}
+        for name, value in scope["headers"]:  # of several with a name the first counts
+            text = value.decode("utf-8", "surrogateescape")
+            self._headers.setdefault(name.decode("latin-1").lower(), text)
+        self._is_read = asyncio.Event()  # from then on there is no message but the caller's leaving
+
+    async def run(self, answer: Answer) -> None:
+        """Answer the request."""
+        scope = self._scope
+        root = scope.get("root_path", "")
+        request = Request(
+            method=scope["method"],
+            path=scope["path"].removeprefix(root) or "/",
+            query=scope.get("query_string", b"").decode("latin-1"),
+            headers=self._headers,
+            read=self._read,
+            peer=(scope.get("client") or ("",))[0],
+        )
+        if request.method != "POST":
+            self._is_read.set()  # nobody reads a body
+        loop = asyncio.get_running_loop()
+        answering = loop.create_task(self._answer(request, answer))
+        leaving = loop.create_task(self._left(answering))
+        try:
+            await answering
+        except asyncio.CancelledError:
+            if not leaving.done():
+                raise
+        finally:
+            answering.cancel()
+            leaving.cancel()
+
+    async def _read(self) -> bytes:
+        self._limits.check_size(_length_of(self._headers))
+        body = await read_within(self._limits, self._chunks())
+        self._is_read.set()
+        return body
+
+    async def _chunks(self) -> AsyncIterator[bytes]:
+        """Yield the parts of the body, as they were before a compression."""
+        packed = self._headers.get("content-encoding", "").lower() in ("gzip", "deflate")
+        unpacking = zlib.decompressobj(_GZIP_OR_ZLIB)
+        more = True
+        while more:
+            message = await self._receive()
+            if message["type"] == "http.disconnect":
+                raise CallerLeft
+            more = message.get("more_body", False)
+            chunk = message.get("body", b"")
+            try:
+                yield unpacking.decompress(chunk, self._limits.size_max + 1) if packed else chunk
+            except zlib.error as error:
+                raise ContentError(f"the body is malformed: {error}") from None
+
+    async def _left(self, answering: asyncio.Task[None]) -> None:
+        """Cancel the answer once the caller has left."""
+        await self._is_read.wait()
+        while (await self._receive())["type"] != "http.disconnect":
+            pass
+        answering.cancel()
+
+    async def _answer(self, request: Request, answer: Answer) -> None:
+        try:
+            response = await answer(request)
+        except CallerLeft:
+            return
+        body = response.body
+        if isinstance(body, bytes):
+            await self._start(response, len(body))
+            content = b"" if request.method == "HEAD" else body
+            await self._send({"type": "http.response.body", "body": content})
+            return
+        try:
+            await self._start(response)
+            async for chunk in body:
+                await self._send({"type": "http.response.body", "body": chunk, "more_body": True})
+            await self._send({"type": "http.response.body", "body": b""})
+        finally:
+            await body.aclose()
+
+    async def _start(self, response: Response, length: int | None = None) -> None:
+        headers = [
+            (name.lower().encode("latin-1"), value.encode("latin-1", "replace"))
+            for name, value in response.headers.items()
+            # HTTP/2 forbids this one.
+            if name != "Connection" or self._scope.get("http_version", "1.1").startswith("1")
+        ]
+        if length is not None and response.status not in (204, 304):
+            headers.append((b"content-length", str(length).encode()))
+        start = {"type": "http.response.start", "status": response.status, "headers": headers}
+        await self._send(start)
+
+
+def _length_of(headers: dict[str, str]) -> int:
+    text = headers.get("content-length", "")
+    return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0

@@ -1,0 +1,69 @@
+"""Which format a body has, and which one a caller wants."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any
+
+from holon_actors.integrations.content import BYTES, JSON, MSGPACK, Format, plain_json
+
+__all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_format"]
+
+# What a file is sent as. Its answer is JSON.
+_FILE = Format(JSON.content_type, BYTES.read, JSON.write)
+_FORMATS = {
+    "": JSON,  # callers that say nothing send JSON
+    "application/json": JSON,
+    "text/json": JSON,
+    "application/x-www-form-urlencoded": JSON,  # what curl -d says of anything
+    "application/octet-stream": _FILE,
+    "application/msgpack": MSGPACK,
+    "application/x-msgpack": MSGPACK,
+    "application/vnd.msgpack": MSGPACK,
+}
+
+
+@lru_cache(maxsize=64)
+def format_of(content_type: str) -> Format | None:
+    """Return the format that a content type names, or None."""
+    kind = content_type.partition(";")[0].strip().lower()
+    return JSON if kind.endswith("+json") else _FORMATS.get(kind)
+
+
+@lru_cache(maxsize=64)
+def wanted_format(accept: str, default: Format) -> Format | None:
+    """Return the format that a caller likes best, or None if it takes none of them."""
+    if not accept.strip():
+        return default
+    best: tuple[float, Format] | None = None
+    for part in accept.split(","):
+        kind, *parameters = (each.strip().lower() for each in part.split(";"))
+        weight = _weight(parameters)
+        found = default if kind in ("*/*", "application/*") else format_of(kind) if kind else None
+        if found is not None and weight > 0 and (best is None or weight > best[0]):
+            best = weight, found
+    return None if best is None else best[1]
+
+
+def _weight(parameters: list[str]) -> float:
+    for parameter in parameters:
+        if parameter.startswith("q="):
+            try:
+                return float(parameter[2:])
+            except ValueError:
+                return 0.0
+    return 1.0
+
+
+def text_value(text: str, schema: Mapping[str, Any]) -> Any:
+    """Return the value that a query or a form has as text: the text itself where the flow takes
+    text, else what it is as JSON.
+    """
+    kinds = [schema, *schema.get("anyOf", ())]
+    if any(kind.get("type") == "string" for kind in kinds):
+        return text
+    try:
+        return plain_json(text)
+    except (ValueError, RecursionError):
+        return text

@@ -1,0 +1,88 @@
+"""Reads what browsers send: queries, and forms with files (RFC 7578), as also `curl -F` sends them.
+
+The parser of `email` is not used, as it takes files apart that are messages themselves.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any
+from urllib.parse import parse_qsl
+
+from holon_actors.integrations.http.content import text_value
+from holon_actors.integrations.http.messages import ContentError
+
+__all__ = ["read_form", "read_query"]
+
+_FIELDS_MAX = 1_000
+_BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
+_DISPOSITION = re.compile(rb"^content-disposition:\s*form-data(.*)$", re.IGNORECASE | re.MULTILINE)
+_PARAMETER = re.compile(
+    rb';\s*(name|filename)\*?=(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))', re.IGNORECASE
+)
+
+Schemas = Mapping[str, Mapping[str, Any]]
+
+
+def read_query(query: str, schemas: Schemas) -> dict[str, Any]:
+    """Return the parameters in a query."""
+    try:
+        found = parse_qsl(query, keep_blank_values=True, max_num_fields=_FIELDS_MAX)
+    except ValueError as error:
+        raise ContentError(f"the query is malformed: {error}") from None
+    return _by_name(found, schemas)
+
+
+def read_form(content_type: str, body: bytes, schemas: Schemas) -> dict[str, Any]:
+    """Return the fields of a `multipart/form-data` body by name. Files are bytes."""
+    named = _BOUNDARY.search(content_type)
+    if named is None:
+        raise ContentError("the body is no form: its type names no boundary")
+    line = b"\r\n--" + (named[1] or named[2]).encode("latin-1", "replace")
+    _, *parts = (b"\r\n" + body).split(line, _FIELDS_MAX + 2)
+    if not parts or not parts[-1].startswith(b"--"):
+        raise ContentError("the body is no whole form, or has too many fields")
+    return _by_name([_field(part, number) for number, part in enumerate(parts[:-1])], schemas)
+
+
+def _field(part: bytes, number: int) -> tuple[str, str | bytes]:
+    """Return the name and the content of a part."""
+    head, _, content = part.partition(b"\r\n\r\n")
+    disposition = _DISPOSITION.search(head)
+    said = {
+        each[1].lower(): each[2] if each[2] is not None else each[3]
+        for each in _PARAMETER.finditer(b"" if disposition is None else disposition[1])
+    }
+    if b"name" not in said:
+        raise ContentError(f"field {number} of the form has no name")
+    # Browsers send a quotation mark in a name as %22, and nothing else in this way.
+    name = said[b"name"].decode("utf-8", "replace").replace("%22", '"')
+    return name, content if b"filename" in said else content.decode("utf-8", "replace")
+
+
+def _by_name(found: Iterable[tuple[str, str | bytes]], schemas: Schemas) -> dict[str, Any]:
+    """Return the values by name. A name that comes several times has a list, and so has one whose
+    parameter is a list.
+    """
+    items = {name: _schema_of_items(schema) for name, schema in schemas.items()}
+    lists: dict[str, list[Any]] = {}
+    for name, sent in found:
+        schema = items.get(name) or schemas.get(name) or {}
+        value = text_value(sent, schema) if isinstance(sent, str) else sent
+        lists.setdefault(name, []).append(value)
+    return {
+        name: values[0]
+        if len(values) == 1 and (items.get(name) is None or isinstance(values[0], list))
+        else values
+        for name, values in lists.items()
+    }
+
+
+def _schema_of_items(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the schema of a list's items, or None for other types."""
+    for kind in (schema, *schema.get("anyOf", ())):
+        if kind.get("type") == "array":
+            items = kind.get("items")
+            return items if isinstance(items, dict) else {}
+    return None

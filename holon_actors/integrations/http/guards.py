@@ -1,0 +1,84 @@
+"""What may stand around the application: bearer tokens, CORS, and a log of requests.
+
+Each function takes what answers requests, and returns the same with one thing more.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection
+
+from holon_actors.integrations.http.messages import Request, Response
+from holon_actors.integrations.http.problems import problem
+from holon_actors.serving.bearer_tokens import BearerTokens
+
+__all__ = ["OPEN_PATHS", "with_access_log", "with_cors", "with_tokens"]
+
+AnswerRequest = Callable[[Request], Awaitable[Response]]
+OPEN_PATHS = frozenset({"/healthz", "/readyz"})  # probes have no tokens
+
+_log = logging.getLogger("holon_actors.access")
+
+
+def with_tokens(answer: AnswerRequest, tokens: Collection[str]) -> AnswerRequest:
+    """Refuse requests without one of the tokens in `Authorization: Bearer`."""
+    known = BearerTokens(tokens)
+
+    async def guarded(request: Request) -> Response:
+        if request.path in OPEN_PATHS or known.accept(request.headers.get("authorization", "")):
+            return await answer(request)
+        headers = {"WWW-Authenticate": "Bearer"}
+        return problem(401, "a bearer token is needed, and this is none", headers=headers)
+
+    return guarded
+
+
+def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
+    """Let pages from other origins call the flows. `"*"` is any."""
+
+    known = {origins} if isinstance(origins, str) else frozenset(origins)
+
+    async def shared(request: Request) -> Response:
+        origin = request.headers.get("origin")
+        if origin is None or known.isdisjoint((origin, "*")):
+            return await answer(request)
+        is_preflight = (
+            request.method == "OPTIONS" and "access-control-request-method" in request.headers
+        )
+        response = Response(status=204) if is_preflight else await answer(request)
+        vary = ", ".join(filter(None, (response.headers.get("Vary"), "Origin")))
+        response.headers |= {
+            "Access-Control-Allow-Origin": origin,
+            "Access-Control-Expose-Headers": "ETag, Retry-After",
+            "Vary": vary,
+        }
+        if is_preflight:
+            wanted = request.headers.get("access-control-request-headers", "")
+            response.headers |= {
+                "Access-Control-Allow-Methods": "GET, POST",
+                "Access-Control-Allow-Headers": wanted,
+                "Access-Control-Max-Age": "600",
+            }
+        return response
+
+    return shared
+
+
+def with_access_log(answer: AnswerRequest) -> AnswerRequest:
+    """Log a line for each request: who, what, status, and how long it took."""
+
+    async def logged(request: Request) -> Response:
+        clock = asyncio.get_running_loop().time
+        began, status = clock(), 499
+        try:
+            response = await answer(request)
+            status = response.status
+        finally:
+            took_ms = 1000 * (clock() - began)
+            # `!r` keeps control characters of a path out of the log.
+            what = request.peer or "-", request.method, request.path
+            _log.info("%s %s %r %d %.1f ms", *what, status, took_ms)
+        return response
+
+    return logged

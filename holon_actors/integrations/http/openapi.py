@@ -1,0 +1,172 @@
+"""The OpenAPI 3.1 document of a server, made from the types of its flows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from holon_actors.integrations.http.app import Route
+
+__all__ = ["openapi"]
+
+_PROBLEM = {
+    "type": "object",
+    "properties": {
+        "type": {"type": "string"},
+        "title": {"type": "string"},
+        "status": {"type": "integer"},
+        "detail": {"type": "string"},
+        "errors": {
+            "type": "array",
+            "items": {
+                "type": "object",
+                "properties": {"detail": {"type": "string"}, "pointer": {"type": "string"}},
+            },
+        },
+    },
+    "required": ["type", "title", "status", "detail"],
+}
+_ERRORS = {
+    400: "The request is malformed",
+    401: "A bearer token is needed, and missing",
+    406: "No format that the caller takes",
+    408: "The body came too slowly",
+    409: "A call with the same idempotency key is under way",
+    413: "The body is too large",
+    415: "The body is neither JSON nor msgpack",
+    422: "The input does not fit the flow",
+    429: "Calls come faster than the flows may run; see Retry-After",
+    500: "The flow has failed",
+    503: "The server is overloaded, or about to end; see Retry-After",
+    504: "The flow took too long",
+}
+_HEADERS = [
+    {
+        "name": "Request-Timeout",
+        "in": "header",
+        "description": 'How long the caller waits: "300ms", "2s", or seconds',
+        "schema": {"type": "string", "examples": ["2s"]},
+    },
+    {
+        "name": "Idempotency-Key",
+        "in": "header",
+        "description": "Calls with the same key run once",
+        "schema": {"type": "string", "minLength": 1, "maxLength": 255},
+    },
+]
+
+
+def openapi(
+    title: str, version: str, routes: Iterable[Route], *, has_tokens: bool = False
+) -> dict[str, Any]:
+    """Return the document."""
+    schemas: dict[str, Any] = {"Problem": _PROBLEM}
+    paths = {route.path: _operations(route, schemas) for route in routes}
+    document: dict[str, Any] = {
+        "openapi": "3.1.0",
+        "info": {"title": title, "version": version},
+        "paths": paths,
+        "components": {"schemas": schemas},
+    }
+    if has_tokens:
+        document["components"]["securitySchemes"] = {"token": {"type": "http", "scheme": "bearer"}}
+        document["security"] = [{"token": []}]
+    return document
+
+
+def _operations(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
+    """Return what a path takes: `GET` too, if the flow is pure."""
+    post = _operation(route, schemas)
+    if "GET" not in route.methods:
+        return {"post": post}
+    body = post["requestBody"]["content"]["application/json"]["schema"]
+    required = (body or {}).get("required", ())
+    query = [
+        {
+            "name": name,
+            "in": "query",
+            "required": name in required or not route.is_named,
+            "schema": body["properties"][name] if route.is_named else body,
+        }
+        for name in route.parameters
+    ]
+    get = {key: value for key, value in post.items() if key != "requestBody"}
+    get |= {"operationId": f"get_{post['operationId']}", "parameters": [*query, _HEADERS[0]]}
+    return {"get": get, "head": get | {"operationId": f"head_{post['operationId']}"}, "post": post}
+
+
+def _operation(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
+    served = route.served
+    described = served.described()
+    output = _shared(_with_seconds(described["output"]), schemas)
+    kind = "application/x-ndjson" if served.streams else "application/json"
+    problem = {"$ref": "#/components/schemas/Problem"}
+    responses: dict[str, Any] = {
+        "200": {"description": "The result", "content": {kind: {"schema": output}}}
+    }
+    if served.streams:
+        responses["200"]["description"] = "The items: a line or an event for each one of the array"
+        responses["200"]["content"]["text/event-stream"] = {}
+    for status, text in _ERRORS.items():
+        content = {"application/problem+json": {"schema": problem}}
+        responses[str(status)] = {"description": text, "content": content}
+    return {
+        "operationId": route.path.strip("/"),
+        "summary": described["description"].partition("\n")[0],
+        "description": described["description"],
+        "tags": described["tags"],
+        "parameters": _HEADERS,
+        "requestBody": {
+            "required": True,
+            "content": {
+                "application/json": {"schema": _shared(_with_seconds(described["input"]), schemas)}
+            },
+        },
+        "responses": responses,
+    }
+
+
+def _with_seconds(schema: Any) -> Any:
+    """Return a schema in which a duration may be a number: results have it in seconds."""
+    if isinstance(schema, list):
+        return [_with_seconds(each) for each in schema]
+    if not isinstance(schema, dict):
+        return schema
+    if schema.get("format") == "duration" and schema.get("type") == "string":
+        return schema | {"type": ["string", "number"]}
+    return {key: _with_seconds(value) for key, value in schema.items()}
+
+
+def _shared(schema: Any, schemas: dict[str, Any]) -> Any:
+    """Return a schema whose definitions are in the components of the document. A definition gets a
+    number if another one has its name: two classes may, or one class as input and as output.
+    """
+    if isinstance(schema, list):
+        return [_shared(each, schemas) for each in schema]
+    if not isinstance(schema, dict):
+        return schema
+    # Each parameter has definitions of its own.
+    own = {key: _shared(value, schemas) for key, value in schema.items() if key != "$defs"}
+    definitions = schema.get("$defs")
+    if not definitions:
+        return own
+    numbers = dict.fromkeys(definitions, 1)
+    while True:  # a new name changes the definitions that refer to it
+        names = {name: name if n == 1 else f"{name}-{n}" for name, n in numbers.items()}
+        places = {f"#/$defs/{old}": f"#/components/schemas/{new}" for old, new in names.items()}
+        moved = {name: _moved(each, places) for name, each in definitions.items()}
+        taken = [name for name, each in moved.items() if schemas.get(names[name], each) != each]
+        if not taken:
+            schemas.update({names[name]: each for name, each in moved.items()})
+            return _moved(own, places)
+        for name in taken:
+            numbers[name] += 1
+
+
+def _moved(schema: Any, places: dict[str, str]) -> Any:
+    """Return a schema with new references, also in the mapping of a discriminator."""
+    if isinstance(schema, list):
+        return [_moved(each, places) for each in schema]
+    if isinstance(schema, dict):
+        return {key: _moved(value, places) for key, value in schema.items()}
+    return places.get(schema, schema) if isinstance(schema, str) else schema

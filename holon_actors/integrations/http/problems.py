@@ -1,0 +1,112 @@
+"""Errors as RFC 9457 wants them: `application/problem+json`."""
+
+from __future__ import annotations
+
+import json
+import logging
+import math
+import random
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import quote
+
+from pydantic import ValidationError
+
+from holon_actors.flows import FlowInputError
+from holon_actors.integrations.http.messages import Response
+from holon_actors.runtime import EngineOverloaded
+from holon_actors.serving import Answer, Code
+
+__all__ = ["CODES", "code_of", "problem", "problem_of"]
+
+KIND = "application/problem+json"
+# A status for each code of an answer.
+CODES = {
+    Code.NOT_FOUND: 404,
+    Code.INVALID_INPUT: 422,
+    Code.OVERLOADED: 503,
+    Code.DRAINING: 503,
+    Code.TIMED_OUT: 504,
+    Code.CANCELLED: 500,  # by the server as it ends: a caller that has left reads no status
+    Code.FAILED: 500,
+    Code.OUTCOME_UNKNOWN: 500,
+    Code.KEY_IN_USE: 409,
+    Code.KEY_REUSED: 422,
+}
+_MISFITS_MAX = 20
+
+_log = logging.getLogger("holon_actors")
+
+
+def problem(
+    status: int, detail: str, *, kind: str = "", headers: dict[str, str] | None = None, **more: Any
+) -> Response:
+    """Return an error. `kind` names it for programs, and `more` are members of its own."""
+    content = {
+        "type": f"urn:holon:{kind}" if kind else "about:blank",
+        "title": HTTPStatus(status).phrase,
+        "status": status,
+        "detail": detail,
+        **more,
+    }
+    body = json.dumps(content, ensure_ascii=False).encode("utf-8", "replace")
+    return Response(status=status, headers={"Content-Type": KIND, **(headers or {})}, body=body)
+
+
+def problem_of(answer: Answer, flow: str, *, is_named: bool = False) -> Response:
+    """Return the error of a call. The text of a flow's own exception stays inside. `is_named` says
+    that the body has the parameters by name.
+    """
+    code, error = answer.code, answer.error
+    headers = {}
+    if answer.retry_after is not None:
+        headers["Retry-After"] = str(_spread(answer.retry_after))
+    more: dict[str, Any] = {}
+    match code:
+        case Code.FAILED:
+            detail = f"flow {flow!r} has failed"
+            _log.error("flow %r has failed", flow, exc_info=error)
+        case Code.CANCELLED:
+            detail = f"flow {flow!r} was cancelled"
+        case _:
+            detail = str(error)
+    if isinstance(error, FlowInputError):
+        more["errors"] = _misfits(error, is_named=is_named)
+    # What holds the call up is not how busy the server is, but how often its flows may run.
+    by_rate = isinstance(error, EngineOverloaded) and error.by_rate
+    return problem(
+        429 if by_rate else CODES[code], detail, kind=code.value, headers=headers, **more
+    )
+
+
+def _spread(seconds: float) -> int:
+    """Return whole seconds, and up to twice as many, so that callers do not return together."""
+    least = max(1, math.ceil(seconds))
+    return random.randint(least, 2 * least)  # noqa: S311  # no secret
+
+
+def code_of(status: int, kind: str) -> Code:
+    """Return what became of a call, as its problem tells."""
+    name = kind.rpartition(":")[2]
+    known_names = {code.value: code for code in Code}
+    if name in known_names:
+        return known_names[name]
+    return next((code for code, known in CODES.items() if known == status), Code.FAILED)
+
+
+def _misfits(error: FlowInputError, *, is_named: bool) -> list[dict[str, str]]:
+    """Return each place of the body that does not fit, with a JSON pointer to it."""
+    above = [error.parameter] if is_named and error.parameter is not None else []
+    found = error.__cause__
+    if isinstance(found, ValidationError):
+        return [
+            {"detail": each["msg"], "pointer": _pointer([*above, *each["loc"]])}
+            for each in found.errors(include_url=False, include_input=False)[:_MISFITS_MAX]
+        ]
+    return [{"detail": error.reason, "pointer": _pointer(above)}]
+
+
+def _pointer(path: list[Any]) -> str:
+    """Return a JSON pointer (RFC 6901), as the fragment of an address."""
+    steps = (str(step).replace("~", "~0").replace("/", "~1") for step in path)
+    return "#" + "".join(f"/{quote(step, safe='~')}" for step in steps)

@@ -1,0 +1,310 @@
+"""Serves flows over HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import os
+import random
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import TYPE_CHECKING, Any
+
+from holon_transports import EndpointInUse
+
+from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.integrations.http.app import FlowApp, Route
+from holon_actors.integrations.http.asgi_shell import asgi_app
+from holon_actors.integrations.http.body_reading import Limits
+from holon_actors.integrations.http.docs_page import POLICY, docs_page
+from holon_actors.integrations.http.guards import with_access_log, with_cors, with_tokens
+from holon_actors.integrations.http.messages import Request, Response
+from holon_actors.integrations.http.openapi import openapi
+from holon_actors.integrations.http.problems import problem
+from holon_actors.runtime import Engine
+from holon_actors.runtime.options import check_seconds
+from holon_actors.serving import (
+    Catalog,
+    FlowServer,
+    IdempotencyStore,
+    MemoryStore,
+    json_encoding,
+)
+from holon_actors.serving.catalog import ServedFlow
+from holon_actors.serving.life import FlowServing
+from holon_actors.typed_values.units import parse_duration, parse_size
+
+if TYPE_CHECKING:
+    import ssl
+
+    from aiohttp import web
+
+__all__ = ["HttpServer"]
+
+MAX_CONCURRENCY = 200
+QUEUE_SIZE = 200
+IDLE_S = 75.0  # of a connection between requests, or within the headers of one
+LINGER_S = 2.0  # for the rest of a request that was refused, so that its sender reads why
+SEND_S = 3.0  # for answers that are still being read once all flows have ended
+_PAGES = ("/openapi.json", "/docs", "/metrics", "/healthz", "/readyz")
+
+
+class HttpServer(FlowServing):
+    """Serves flows at paths, from `start` to `stop`, or within `async with HttpServer(...)`.
+
+    - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
+    - `flows`: by path, as `{"/add": add}`, or as a list, at their names.
+    - `engine`: runs the flows; by default one of the server's own, for 200 at a time.
+    - `max_body`: of a request, in bytes or as "1MB".
+    - `max_timeout`: callers that ask for more time get this: seconds, or text such as "10min".
+    - `idempotency_store`: keeps the answers of calls with a key; by default the memory.
+    - `tls`: an `ssl.SSLContext`.
+    - `tokens`: callers have to send one of them as `Authorization: Bearer`.
+    - `cors`: origins whose pages may call the flows, or "*".
+    - `access_log`: log each request to `holon_actors.access`.
+    - `drain_delay`: how many seconds of a drain calls are still taken: `/readyz` says 503 by then,
+      which load balancers take a while to notice.
+
+    `server.asgi` is the same server for ASGI servers and applications, and `server.application()`
+    for those of aiohttp. They need no `start`.
+    """
+
+    def __init__(
+        self,
+        *,
+        flows: Mapping[str, Any] | list[Any],
+        port: int = 0,
+        host: str = "127.0.0.1",
+        engine: Engine | None = None,
+        max_body: int | str = "1MB",
+        max_timeout: float | str = "10min",
+        idempotency_store: IdempotencyStore | None = None,
+        tls: ssl.SSLContext | None = None,
+        tokens: Collection[str] = (),
+        cors: Collection[str] = (),
+        access_log: bool = False,
+        drain_delay: float = 0.0,
+        title: str = "Holon",
+        version: str = "1",
+    ) -> None:
+        self.host = host
+        self.port = port
+        self._limits = Limits(parse_size(max_body, "max_body"))
+        self._max_timeout_s = parse_duration(max_timeout, "max_timeout")
+        self._catalog = Catalog()
+        self._routes: dict[str, Route] = {}
+        named = flows.items() if isinstance(flows, Mapping) else ((None, each) for each in flows)
+        for path, each in named:
+            self._add(path, each)
+        self._given_engine = engine
+        self._engine = engine or _new_engine()
+        self._store = idempotency_store
+        check_seconds("drain_delay", drain_delay)
+        self._drain_delay_s = drain_delay
+        self._tls = tls
+        self._app: FlowApp | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._starting = asyncio.Lock()
+        self._runner: web.BaseRunner | None = None
+        document = openapi(title, version, self._routes.values(), has_tokens=bool(tokens))
+        html = {"Content-Type": "text/html; charset=utf-8", "Content-Security-Policy": POLICY}
+        self._pages = {
+            "/openapi.json": ({"Content-Type": "application/json"}, json.dumps(document).encode()),
+            "/docs": (html, docs_page(title, document).encode()),
+        }
+        self.answer: Callable[[Request], Awaitable[Response]] = self._answer
+        if tokens:
+            self.answer = with_tokens(self.answer, tokens)
+        if cors:
+            self.answer = with_cors(self.answer, cors)
+        if access_log:
+            self.answer = with_access_log(self.answer)
+        self.asgi: Callable[..., Awaitable[None]] = asgi_app(self.answer, self._limits, self._rest)
+
+    def _add(self, path: str | None, each: Any) -> None:
+        name = None
+        if path is not None:
+            name = path.strip("/") or None  # at the root it keeps its own
+        served = self._catalog.add(name, each)
+        at = f"/{served.name}" if path is None else "/" + path.lstrip("/")
+        before = self._routes.get(at)
+        if before is not None:  # another version of a flow, and the last one is the usual one
+            if path is not None or before.served.version is None or served.version is None:
+                raise ConfigError(f"two flows at {at}: give each a path, or a version")
+            self._add_version(at, before.served)
+        self._routes[at] = Route.to(at, served)
+        if before is not None:
+            self._add_version(at, served)
+
+    def _add_version(self, path: str, served: ServedFlow) -> None:
+        at = f"{path}@{served.version}"
+        self._routes[at] = Route.to(at, served)
+
+    # --- requests ---
+
+    async def _answer(self, request: Request) -> Response:
+        """Return the response to a request, whichever server has received it."""
+        app = self._app
+        if app is None or asyncio.get_running_loop() is not self._loop:
+            app = await self._prepare()
+        path = request.path
+        if path in _PAGES and not self._has_flow(request):
+            response = self._page(request)
+        else:
+            response = await app.answer(request)
+        if not self.ready:
+            response.headers["Connection"] = "close"  # the next request is for another server
+        return response
+
+    def _has_flow(self, request: Request) -> bool:
+        """Return whether a flow at the path of a page takes the request."""
+        route = self._routes.get(request.path)
+        return route is not None and request.method in route.methods
+
+    def _page(self, request: Request) -> Response:
+        path = request.path
+        if request.method not in ("GET", "HEAD"):
+            allowed = {"Allow": "GET, HEAD, OPTIONS"}
+            if request.method == "OPTIONS":
+                return Response(status=204, headers=allowed)
+            return problem(405, f"{path} takes GET, not {request.method}", headers=allowed)
+        if path in self._pages:
+            headers, body = self._pages[path]
+            return Response(status=200, headers=dict(headers), body=body)
+        if path == "/metrics":
+            text = self.metrics()
+            kind = "text/plain; version=0.0.4; charset=utf-8"
+            return Response(status=200, headers={"Content-Type": kind}, body=text.encode())
+        if path == "/readyz" and not self.ready:
+            return problem(503, "the server is about to end", kind="draining")
+        return Response(status=200, headers={"Content-Type": "text/plain"}, body=b"ok\n")
+
+    async def _prepare(self) -> FlowApp:
+        """Start the engine, once."""
+        loop = asyncio.get_running_loop()
+        if self._loop is None or (self._loop is not loop and self._loop.is_closed()):
+            self._begin_on(loop)
+        async with self._starting:
+            if self._app is None:
+                await self._start_engine()
+                clock = loop.time
+                server = FlowServer(
+                    self._catalog,
+                    self._engine,
+                    clock=clock,
+                    rng=random.Random(),  # noqa: S311  # of trace ids
+                    store=self._store or MemoryStore(clock),
+                    encoding=json_encoding,
+                )
+                self._begin(server)
+                self._app = FlowApp(server, self._routes, timeout_max=self._max_timeout_s)
+            return self._app
+
+    def _begin_on(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Begin, or begin anew: test clients have an event loop for each request."""
+        if self._given_engine is None and self._engine._state != "new":
+            self._engine = _new_engine()
+        self._loop = loop
+        self._starting = asyncio.Lock()
+        self._app = None
+
+    # --- life ---
+
+    def application(self) -> web.Application:
+        """Return an application of aiohttp, to run or to mount in another one by `add_subapp`. The
+        server stops with it.
+        """
+        handler = self._handler(is_routed=True)
+        from aiohttp import web  # noqa: PLC0415  # an extra
+
+        async def drain(_: web.Application) -> None:
+            await self.drain()
+
+        async def end(_: web.Application) -> None:
+            await self._end_engine()
+
+        application = web.Application(client_max_size=self._limits.size_max)
+        application.router.add_route("*", "/{path:.*}", handler)
+        application.on_shutdown.append(drain)
+        application.on_cleanup.append(end)
+        return application
+
+    def _handler(self, *, is_routed: bool) -> Callable[[Any], Awaitable[Any]]:
+        try:
+            import aiohttp  # noqa: F401, PLC0415  # an extra
+        except ImportError:
+            raise MissingExtra("http", "HttpServer") from None
+        from holon_actors.integrations.http.aiohttp_shell import handler_of  # noqa: PLC0415
+
+        return handler_of(self.answer, self._limits, is_routed=is_routed)
+
+    async def start(self) -> None:
+        """Listen. Raises `EndpointInUse`, an `OSError`, if the port is taken, and `ConfigError`
+        if the server has started before.
+        """
+        if self._runner is not None:
+            raise ConfigError("HttpServer has started before: make a new one")
+        handler = self._handler(is_routed=False)  # an application would route each request twice
+        from aiohttp import web  # noqa: PLC0415  # an extra
+
+        server = web.Server(
+            handler,
+            handler_cancellation=True,
+            access_log=None,
+            keepalive_timeout=IDLE_S,
+            lingering_time=LINGER_S,
+            logger=_server_log(),
+        )
+        self._runner = web.ServerRunner(server, shutdown_timeout=SEND_S)
+        try:
+            await self._prepare()
+            await self._runner.setup()
+            site = web.TCPSite(self._runner, self.host, self.port, ssl_context=self._tls)
+            await site.start()
+        except OSError as error:
+            await self.stop()
+            reason = os.strerror(error.errno) if error.errno else str(error)
+            raise EndpointInUse(self.address, reason) from error
+        except BaseException:
+            await self.stop()
+            raise
+        self.port = self._runner.addresses[0][1]
+
+    @property
+    def address(self) -> str:
+        """The URL of the server, such as "http://127.0.0.1:3000"."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{'http' if self._tls is None else 'https'}://{host}:{self.port}"
+
+    async def stop(self) -> None:
+        """Drain, and end."""
+        try:
+            await self.drain()
+        finally:
+            if self._runner is not None:
+                await self._runner.cleanup()
+            await self._end_engine()
+
+    async def _rest(self) -> None:
+        """Stop at the end of an ASGI application. It may be started again, as tests do."""
+        await self.stop()
+        self._loop = None
+
+
+def _new_engine() -> Engine:
+    return Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
+
+
+def _server_log() -> logging.Logger:
+    """Return the log of aiohttp's part, without the tracebacks of requests that are malformed."""
+    log = logging.getLogger("holon_actors.http")
+    if _is_of_server not in log.filters:
+        log.addFilter(_is_of_server)
+    return log
+
+
+def _is_of_server(record: logging.LogRecord) -> bool:
+    from aiohttp.http_exceptions import HttpProcessingError  # noqa: PLC0415  # an extra
+
+    error = record.exc_info[1] if record.exc_info else None
+    return not isinstance(error, HttpProcessingError)

@@ -1,0 +1,184 @@
+"""The clients of aiokafka that a runner needs, and what their errors mean."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from inspect import signature
+from typing import Any
+
+from holon_actors.errors import ConfigError
+from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+
+__all__ = [
+    "Clients",
+    "away_errors",
+    "checked_settings",
+    "explained",
+    "listener_of",
+    "made",
+    "record_max",
+]
+
+REQUEST_MAX = 1_048_576  # bytes, the default of aiokafka
+_TLS = ("cafile", "certfile", "keyfile", "password")
+OnPartitions = Callable[[set[Any]], Awaitable[None]]
+
+
+def away_errors() -> tuple[type[Exception], ...]:
+    """Return the errors that say that a broker is away, and may come back."""
+    from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+
+    return (
+        errors.KafkaConnectionError,
+        errors.KafkaTimeoutError,
+        errors.NodeNotReadyError,
+        errors.RequestTimedOutError,
+        errors.StaleMetadata,
+        errors.NotLeaderForPartitionError,
+        errors.LeaderNotAvailableError,
+        errors.GroupCoordinatorNotAvailableError,
+        errors.NotCoordinatorForGroupError,
+        OSError,  # `TimeoutError` is one
+    )
+
+
+def checked_settings(bootstrap: str, client: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings of all clients. Raises `ConfigError` for one that none of them has."""
+    settings = {"bootstrap_servers": bootstrap, **client}
+    files = {name: settings.pop(f"ssl_{name}") for name in _TLS if f"ssl_{name}" in settings}
+    has_tls = settings.get("security_protocol") in ("SSL", "SASL_SSL")
+    if has_tls and settings.get("ssl_context") is None:
+        settings["ssl_context"] = _tls_context(files)
+    elif files:
+        first = f"client={{'ssl_{next(iter(files))}': ...}}"
+        raise ConfigError(f"{first}: for security_protocol SSL or SASL_SSL, without ssl_context")
+    known = frozenset[str]().union(*map(_names_of, _kinds()))
+    for name in settings:
+        if name not in known:
+            raise ConfigError(f"client={{{name!r}: ...}}: aiokafka has no such setting")
+    return settings
+
+
+def _tls_context(files: Mapping[str, Any]) -> Any:
+    from aiokafka.helpers import create_ssl_context  # noqa: PLC0415  # an extra, which is there
+
+    try:
+        return create_ssl_context(**{"password": "", **files})  # a server cannot ask for one
+    except (OSError, TypeError) as error:
+        named = ", ".join(f"ssl_{name}={files[name]!r}" for name in files if name != "password")
+        raise ConfigError(f"{named}: no certificates in PEM ({error})") from error
+
+
+def record_max(settings: Mapping[str, Any]) -> int:
+    """Return the bytes of the largest record that a producer takes."""
+    return int(settings.get("max_request_size", REQUEST_MAX))
+
+
+def _kinds() -> tuple[type[Any], ...]:
+    from aiokafka import AIOKafkaConsumer, AIOKafkaProducer  # noqa: PLC0415  # an extra
+    from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # as above
+
+    return AIOKafkaAdminClient, AIOKafkaConsumer, AIOKafkaProducer
+
+
+def _names_of(kind: type[Any]) -> frozenset[str]:
+    return frozenset(signature(kind).parameters)
+
+
+def made(kind: type[Any], settings: Mapping[str, Any], **more: Any) -> Any:
+    """Return a client with those of the settings that are for its kind. Raises `ConfigError`."""
+    own = {name: value for name, value in settings.items() if name in _names_of(kind)}
+    try:
+        return kind(**(own | more))
+    except (ValueError, TypeError) as error:
+        raise ConfigError(f"aiokafka refuses the settings of the client: {error}") from error
+
+
+class Clients:
+    """A consumer in a group, a producer, and one for the administration. All start, or none."""
+
+    def __init__(self, group: str, settings: Mapping[str, Any]) -> None:
+        self._group = group
+        self._settings = settings
+        self.admin: Any = None
+        self.producer: Any = None
+        self.consumer: Any = None
+
+    async def start(self) -> None:
+        """Connect the producer, and the one for the administration. Raises `ConfigError` if the
+        login is refused.
+        """
+        from aiokafka import AIOKafkaProducer  # noqa: PLC0415  # an extra, which is there
+        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # as above
+
+        self.admin = made(AIOKafkaAdminClient, self._settings)
+        try:
+            await start_client(self.admin)
+        except away_errors() as error:
+            raise await explained(error, self._settings) from error
+        self.producer = made(AIOKafkaProducer, self._settings, enable_idempotence=True)
+        await start_client(self.producer)
+
+    async def join(self, topics: list[str], listener: Any) -> None:
+        """Join the group."""
+        from aiokafka import AIOKafkaConsumer  # noqa: PLC0415  # an extra, which is there
+
+        self.consumer = made(
+            AIOKafkaConsumer,
+            self._settings,
+            group_id=self._group,
+            enable_auto_commit=False,
+            auto_offset_reset="earliest",
+            isolation_level="read_committed",
+        )
+        self.consumer.subscribe(topics, listener=listener)
+        await start_client(self.consumer)
+
+    async def stop(self) -> None:
+        """Disconnect."""
+        for client in (self.consumer, self.producer, self.admin):
+            if client is not None:
+                await stop_client(client)
+        self.consumer = self.producer = self.admin = None
+
+
+def listener_of(revoked: OnPartitions, assigned: OnPartitions) -> Any:
+    """Return what aiokafka tells of partitions that go and come."""
+    from aiokafka import ConsumerRebalanceListener  # noqa: PLC0415  # an extra, which is there
+
+    class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
+        async def on_partitions_revoked(self, partitions: set[Any]) -> None:
+            await revoked(partitions)
+
+        async def on_partitions_assigned(self, partitions: set[Any]) -> None:
+            await assigned(partitions)
+
+    return Listener()
+
+
+async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
+    """Return `ConfigError` if a broker was not reached because it refuses the login. The client
+    says only that it has reached none.
+    """
+    from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+    from aiokafka.conn import create_conn  # noqa: PLC0415  # as above
+
+    servers = settings["bootstrap_servers"]
+    first = servers.split(",")[0] if isinstance(servers, str) else servers[0]
+    host, _, port = first.rpartition(":")
+    names = {"ssl_context", "security_protocol", "sasl_mechanism"}
+    names |= {"sasl_plain_username", "sasl_plain_password"}
+    known = {name: settings[name] for name in names & settings.keys()}
+    refusals = (
+        errors.AuthenticationFailedError,
+        errors.AuthenticationMethodNotSupported,
+        errors.SaslAuthenticationFailed,
+        errors.UnsupportedSaslMechanismError,
+    )
+    try:
+        (await create_conn(host.strip("[]"), int(port), **known)).close()
+    except refusals as refused:
+        return ConfigError(f"Kafka at {first} refuses the login: {refused}")
+    except (errors.KafkaError, OSError, ValueError, TypeError):
+        pass
+    return error

@@ -1,0 +1,157 @@
+"""The dead letters of a group, in a topic of Kafka."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any, Self
+
+from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.integrations.consuming.letters import DeadLetter, NotTheOldest
+from holon_actors.integrations.kafka.clients import Clients, checked_settings, made
+from holon_actors.integrations.kafka.letters import LETTER_HEADERS, retry_topic, texts_of
+from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+
+__all__ = ["KafkaDeadLetters"]
+
+POLL_MS = 200
+_MARK = "holon-letter"  # of a record that was given back: which letter it was
+
+
+class KafkaDeadLetters:
+    """Reads the topic `dlq`. Letters that were given back are found in the topic for that."""
+
+    def __init__(
+        self,
+        *,
+        bootstrap: str,
+        topic: str,
+        group: str,
+        dlq: str,
+        client: Mapping[str, Any] | None = None,
+    ) -> None:
+        try:
+            import aiokafka  # noqa: F401, PLC0415  # an extra
+        except ImportError:
+            raise MissingExtra("kafka", "KafkaDeadLetters") from None
+        self._settings = checked_settings(bootstrap, client or {})
+        self._topic = topic
+        self._group = group
+        self._letters = dlq
+        self._retries = retry_topic(topic, group)
+        self._clients = Clients(group, self._settings)
+
+    async def __aenter__(self) -> Self:
+        try:
+            await self._clients.start()
+            if self._letters not in await self._clients.admin.list_topics():
+                raise ConfigError(f"Kafka has no topic {self._letters!r}")
+        except BaseException:
+            await self._clients.stop()
+            raise
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._clients.stop()
+
+    async def read(self, limit: int | None = None) -> Sequence[DeadLetter]:
+        """See `DeadLetters`."""
+        replayed = {
+            dict(record.headers).get(_MARK) async for record in self._records(self._retries)
+        }
+        found = []
+        async for record in self._records(self._letters):
+            if self._is_own(record):
+                mark = self._mark(record)
+                found.append(_letter(record, is_replayed=mark in replayed))
+        found.sort(key=lambda letter: letter.time)
+        return found[:limit]
+
+    def _is_own(self, record: Any) -> bool:
+        headers = dict(record.headers)
+        sources = (self._topic.encode(), self._retries.encode())
+        is_group = headers.get("holon-group") == self._group.encode()
+        return is_group and headers.get("holon-topic") in sources
+
+    def _mark(self, record: Any) -> bytes:
+        return f"{self._letters}/{record.partition}:{record.offset}".encode()
+
+    async def _records(self, topic: str) -> AsyncIterator[Any]:
+        """Yield all records that are there now."""
+        from aiokafka import AIOKafkaConsumer, TopicPartition  # noqa: PLC0415  # an extra
+
+        if topic not in await self._clients.admin.list_topics():
+            return
+        (described,) = await self._clients.admin.describe_topics([topic])
+        partitions = [TopicPartition(topic, each["partition"]) for each in described["partitions"]]
+        consumer = made(
+            AIOKafkaConsumer,
+            self._settings,
+            isolation_level="read_committed",
+            auto_offset_reset="earliest",
+        )
+        try:
+            await start_client(consumer)
+            consumer.assign(partitions)
+            ends = await consumer.end_offsets(partitions)
+            while any([await consumer.position(each) < ends[each] for each in partitions]):
+                for records in (await consumer.getmany(timeout_ms=POLL_MS)).values():
+                    for record in records:
+                        yield record
+        finally:
+            await stop_client(consumer)
+
+    async def replay(self, letters: Sequence[DeadLetter]) -> None:
+        """See `DeadLetters`."""
+        wanted = {letter.id for letter in letters}
+        async for record in self._records(self._letters):
+            if f"{record.partition}:{record.offset}" not in wanted:
+                continue
+            kept = [each for each in record.headers if each[0] not in LETTER_HEADERS]
+            headers = [*kept, (_MARK, self._mark(record))]
+            await self._clients.producer.send_and_wait(
+                self._retries, record.value, key=record.key, headers=headers
+            )
+
+    async def drop(self, letters: Sequence[DeadLetter]) -> None:
+        """See `DeadLetters`. Raises `NotTheOldest`, and deletes nothing, if older letters of their
+        partitions would have to go, too.
+        """
+        from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
+        from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # as above
+
+        last: dict[int, int] = {}
+        for letter in letters:
+            partition, offset = map(int, letter.id.split(":"))
+            last[partition] = max(offset, last.get(partition, offset))
+        ids = {letter.id for letter in letters}
+        async for record in self._records(self._letters):
+            each = f"{record.partition}:{record.offset}"
+            if record.offset < last.get(record.partition, -1) and each not in ids:
+                group = texts_of(record.headers).get("holon-group", "another group")
+                raise NotTheOldest(
+                    f"Kafka deletes from the oldest letter on, and {each}, of {group}, is older"
+                )
+        cuts = {
+            TopicPartition(self._letters, partition): RecordsToDelete(offset + 1)
+            for partition, offset in last.items()
+        }
+        if cuts:
+            await self._clients.admin.delete_records(cuts)
+
+
+def _letter(record: Any, *, is_replayed: bool) -> DeadLetter:
+    texts = texts_of(record.headers)
+    return DeadLetter(
+        id=f"{record.partition}:{record.offset}",
+        time=record.timestamp / 1000,
+        source=texts.get("holon-topic", ""),
+        place=f"{texts.get('holon-partition')}:{texts.get('holon-offset')}",
+        group=texts.get("holon-group", ""),
+        error=texts.get("holon-error", ""),
+        attempts=int(texts.get("holon-attempts", "0")),
+        content=record.value or b"",
+        key=record.key,
+        headers={name: text for name, text in texts.items() if name not in LETTER_HEADERS},
+        replayed=is_replayed,
+        stack=texts.get("holon-stack", ""),
+    )

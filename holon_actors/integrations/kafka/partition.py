@@ -1,0 +1,83 @@
+"""A partition that a member has: its records on their way from the topic to the flow."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Any
+
+from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.kafka.letters import texts_of
+from holon_actors.integrations.kafka.progress import PartitionProgress
+from holon_actors.integrations.kafka.transactions import PartitionTransactions
+
+__all__ = ["Partition"]
+
+
+@dataclass(slots=True, eq=False)
+class Partition:
+    """A partition, from its assignment until it goes to another member.
+
+    The first records wait in `due` until their attempts are committed: if they end the process, the
+    next owner has to know.
+    """
+
+    name: Any  # as aiokafka has it
+    progress: PartitionProgress
+    transactions: PartitionTransactions | None
+    buffer: deque[Any] = field(default_factory=deque)  # records that nobody has seen
+    due: list[Message] = field(default_factory=list)
+    is_leaving: bool = False
+
+    def add(self, records: list[Any]) -> None:
+        """Take in records that were read."""
+        if not self.is_leaving:
+            self.buffer.extend(records)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether this begins carefully, and can go on after a commit."""
+        return self.progress.is_careful and bool(self.buffer or self.due)
+
+    def has_suspect(self, slots: int) -> bool:
+        """Return whether the next record may have ended several processes, and could begin now."""
+        if not self.buffer:
+            return False
+        offset = self.buffer[0].offset
+        return self.progress.is_suspect(offset) and self.progress.may_begin(offset, slots)
+
+    def begin_carefully(self, slots: int) -> None:
+        """Count an attempt for each record that may begin."""
+        while self.buffer and self.progress.may_begin(self.buffer[0].offset, slots):
+            message = self._message()
+            message.has_begun = True
+            self.due.append(message)
+
+    def take_due(self) -> list[Message]:
+        """Remove and return the messages whose attempts are committed."""
+        due, self.due = self.due, []
+        return due
+
+    def take_all(self) -> list[Message]:
+        """Remove and return all messages."""
+        return [self._message() for _ in range(len(self.buffer))]
+
+    def leave(self) -> None:
+        """Begin nothing more."""
+        self.is_leaving = True
+        self.buffer.clear()
+        for message in self.take_due():
+            message.has_begun = False
+
+    def _message(self) -> Message:
+        record = self.buffer.popleft()
+        message = Message(
+            source=self.name,
+            place=f"partition {record.partition}, offset {record.offset}",
+            content=record.value,
+            origin=(self, record),
+            key=record.key,
+            headers=texts_of(record.headers) if record.headers else {},
+        )
+        self.progress.add(record.offset, message)
+        return message

@@ -1,0 +1,112 @@
+"""Which records of a partition are done. Pure: messages in, the offset to commit out.
+
+Records end in any order. Only what all before it are done with may be committed: a crash then
+repeats records, and loses none. Offsets have gaps, as a topic also has marks of transactions.
+
+A committed offset comes with the attempts of the records behind it, as a process that a record has
+ended can tell nobody. The next owner of the partition begins carefully: it commits the attempts of
+the first records before they run.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable
+
+from holon_actors.integrations.consuming.message import Message
+
+__all__ = ["PartitionProgress"]
+
+_TOLD_MAX = 100  # attempts that fit into that
+_METADATA_MAX = 2_000  # characters; a broker refuses more than 4,096 bytes
+
+
+class PartitionProgress:
+    """The records of one partition that have come.
+
+    Invariant: `_open` begins with a record that is not done.
+    """
+
+    def __init__(
+        self, committed: int | None, metadata: str | None = "", *, stays_careful: bool = False
+    ) -> None:
+        self._committed = committed
+        self._told = metadata or ""
+        self._next = committed  # after the last record that came
+        self._open: OrderedDict[int, Message] = OrderedDict()
+        self._done: set[int] = set()
+        # Attempts that an earlier owner had begun, and of which nobody knows the end.
+        self._earlier = dict(_read(self._told))
+        self.is_careful = True  # until an offset was committed from here
+        self._stays_careful = stays_careful  # for flows that may run only once
+
+    def is_suspect(self, offset: int) -> bool:
+        """Return whether a record has to run alone, as it may have ended several processes."""
+        return self._earlier.get(offset, 0) >= 2
+
+    def may_begin(self, offset: int, slots: int) -> bool:
+        """Return whether a record may begin beside those that are open, of a partition that begins
+        carefully. The more processes have ended with it, the fewer run together.
+        """
+        earlier = self._earlier.get(offset, 0)
+        if self._stays_careful:
+            slots = min(slots, _TOLD_MAX)
+        most = (slots, max(1, slots // 4), 1)[min(earlier, 2)]
+        return len(self._open) < most
+
+    def add(self, offset: int, message: Message) -> None:
+        """Take in that a record has come."""
+        message.attempts = self._earlier.pop(offset, 0) + 1
+        for passed in [each for each in self._earlier if each < offset]:
+            del self._earlier[passed]  # it is not in the topic any more
+        self._open[offset] = message
+        self._next = offset + 1
+
+    def finish(self, offset: int) -> None:
+        """Take in that a record is done."""
+        self._done.add(offset)
+        while self._open and (first := next(iter(self._open))) in self._done:
+            del self._open[first]
+            self._done.discard(first)
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def to_commit(self, *, attempts: bool = False) -> tuple[int, str] | None:
+        """Return the offset to commit, with the attempts behind it, or None if it is known. With
+        `attempts`, also if only those are new.
+        """
+        reached = next(iter(self._open), self._next)
+        if reached is None:
+            return None
+        metadata = self._metadata()
+        if reached == self._committed and not (attempts and metadata != self._told):
+            return None
+        return reached, metadata
+
+    def _metadata(self) -> str:
+        begun = {
+            offset: message.attempts - (not message.has_begun)
+            for offset, message in self._open.items()
+            if offset not in self._done
+        }
+        text = ""
+        for offset, attempts in (begun | self._earlier).items():
+            if attempts:
+                text += f"{offset}:{attempts},"
+            if len(text) > _METADATA_MAX:
+                break
+        return text
+
+    def committed(self, offset: int, metadata: str) -> None:
+        """Take in what was committed."""
+        if offset != self._committed and not self._earlier:
+            self.is_careful = self._stays_careful
+        self._committed, self._told = offset, metadata
+
+
+def _read(metadata: str) -> Iterable[tuple[int, int]]:
+    for each in metadata.split(","):
+        offset, _, attempts = each.partition(":")
+        if offset.isdigit() and attempts.isdigit():
+            yield int(offset), int(attempts)

@@ -1,0 +1,92 @@
+"""Runs a flow on the records of a Kafka topic."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Literal
+
+from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.integrations.consuming.consumer import Consumer
+from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName
+from holon_actors.integrations.kafka.clients import checked_settings, record_max
+from holon_actors.integrations.kafka.source import KafkaSource
+from holon_actors.integrations.kafka.topics import Topics
+from holon_actors.runtime import Engine, PriorityLevel
+from holon_actors.serving import IdempotencyStore
+
+__all__ = ["KafkaRunner"]
+
+Guarantee = Literal["at-least-once", "exactly-once"]
+
+
+class KafkaRunner(Consumer):
+    """Runs a flow on each record of a topic, as one member of a group.
+
+    Keys are kept, and records with the same key run one after the other. A record that fails
+    `max_attempts` times goes to the topic `dlq`, with the reason in its headers. Without `dlq` it
+    stops its partition.
+
+    - `output`: the topic for results.
+    - `guarantee`: "at-least-once", or "exactly-once" for results in `output`: records and results
+      are then committed together.
+    - `format`: of values and results: "json", "msgpack" or "bytes".
+    - `concurrency`: the number of records at a time.
+    - `timeout`: the seconds that the flow may take.
+    - `client`: settings of aiokafka, such as those for a login.
+    - `engine`: runs the flow; by default one of the runner's own. `priority` is for a shared one.
+    - `idempotency_store`: of records with a header `idempotency-key`; by default the memory.
+    """
+
+    def __init__(
+        self,
+        *,
+        bootstrap: str,
+        topic: str,
+        group: str,
+        flow: Any,
+        output: str | None = None,
+        dlq: str | None = None,
+        guarantee: Guarantee = "at-least-once",
+        format: FormatName = "json",  # noqa: A002  # the name that users expect
+        concurrency: int = 10,
+        max_attempts: int = 5,
+        timeout: float = 30.0,
+        client: Mapping[str, Any] | None = None,
+        engine: Engine | None = None,
+        priority: PriorityLevel = "normal",
+        idempotency_store: IdempotencyStore | None = None,
+    ) -> None:
+        try:
+            import aiokafka  # noqa: F401, PLC0415  # an extra
+        except ImportError:
+            raise MissingExtra("kafka", "KafkaRunner") from None
+        if guarantee not in ("at-least-once", "exactly-once"):
+            raise ConfigError(f"guarantee={guarantee!r}: at-least-once or exactly-once")
+        if guarantee == "exactly-once" and output is None:
+            raise ConfigError('guarantee="exactly-once": only for results, so output= is needed')
+        settings = ConsumerSettings.of(
+            flow,
+            owner="KafkaRunner",
+            format=format,
+            concurrency=concurrency,
+            max_attempts=max_attempts,
+            timeout=timeout,
+            priority=priority,
+            output=output,
+            letters=dlq,
+            halts=True,
+            message_max=record_max(client or {}),
+        )
+        super().__init__(settings, engine, idempotency_store)
+        self._topics = Topics(topic, group, output, dlq)
+        self._client = checked_settings(bootstrap, client or {})
+        self._is_exact = guarantee == "exactly-once"
+
+    def _make_source(self) -> KafkaSource:
+        return KafkaSource(
+            self._topics,
+            self._client,
+            is_exact=self._is_exact,
+            slots=self._settings.concurrency,
+            runs_once=self._settings.runs_once,
+        )

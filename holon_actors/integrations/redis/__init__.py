@@ -1,0 +1,19 @@
+"""Redis: streams, a shared cache, limits, locks and messages."""
+
+from holon_actors.integrations.redis.cache import RedisCache
+from holon_actors.integrations.redis.consumer import RedisStreamConsumer
+from holon_actors.integrations.redis.dead_letters import RedisDeadLetters
+from holon_actors.integrations.redis.lock import LockLost, RedisLock
+from holon_actors.integrations.redis.pubsub import ChannelMessage, RedisPubSub
+from holon_actors.integrations.redis.store import RedisStore
+
+__all__ = [
+    "ChannelMessage",
+    "LockLost",
+    "RedisCache",
+    "RedisDeadLetters",
+    "RedisLock",
+    "RedisPubSub",
+    "RedisStore",
+    "RedisStreamConsumer",
+]

@@ -1,0 +1,86 @@
+"""Runs a flow on the entries of a Redis stream."""
+
+from __future__ import annotations
+
+import os
+import socket
+from typing import Any
+
+from holon_actors.integrations.consuming.consumer import Consumer
+from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName
+from holon_actors.integrations.redis.connection import connect
+from holon_actors.integrations.redis.source import RedisSource
+from holon_actors.runtime import Engine, PriorityLevel
+from holon_actors.runtime.options import check_seconds
+from holon_actors.serving import IdempotencyStore
+
+__all__ = ["RedisStreamConsumer"]
+
+
+class RedisStreamConsumer(Consumer):
+    """Runs a flow on each entry of a stream, as one consumer of a group.
+
+    The field `data` has the flow's input. An entry is acknowledged when the flow has run; if it
+    fails `max_attempts` times, the entry goes to the stream `dlq`. Entries of consumers that died
+    are taken over after `min_idle` seconds. Without `dlq` an entry that fails is tried again for
+    ever.
+
+    - `consumer`: the name in the group; by default host and process.
+    - `output`: the stream for results, in the field `data`.
+    - `format`: of inputs and results: "json", "msgpack" or "bytes".
+    - `concurrency`: the number of entries at a time.
+    - `timeout`: the seconds that the flow may take.
+    - `engine`: runs the flow; by default one of the consumer's own. `priority` is for a shared one.
+    - `idempotency_store`: of entries with a field `idempotency-key`; by default the memory.
+    """
+
+    def __init__(
+        self,
+        *,
+        url: str,
+        stream: str,
+        group: str,
+        flow: Any,
+        consumer: str | None = None,
+        output: str | None = None,
+        dlq: str | None = None,
+        format: FormatName = "json",  # noqa: A002  # the name that users expect
+        max_attempts: int = 5,
+        max_deliveries: int | None = None,
+        min_idle: float = 30.0,
+        concurrency: int = 10,
+        timeout: float = 30.0,
+        engine: Engine | None = None,
+        priority: PriorityLevel = "normal",
+        idempotency_store: IdempotencyStore | None = None,
+    ) -> None:
+        check_seconds("min_idle", min_idle)
+        settings = ConsumerSettings.of(
+            flow,
+            owner="RedisStreamConsumer",
+            format=format,
+            concurrency=concurrency,
+            max_attempts=max_attempts if max_deliveries is None else max_deliveries,
+            timeout=timeout,
+            priority=priority,
+            output=output,
+            letters=dlq,
+            halts=False,
+        )
+        super().__init__(settings, engine, idempotency_store)
+        connect(url, "RedisStreamConsumer")  # a wrong address is refused here; nothing is sent yet
+        self._url = url
+        self._place = stream, group, consumer or f"{socket.gethostname()}-{os.getpid()}"
+        self._is_named = consumer is not None
+        self._targets: dict[str, Any] = {"output": output, "letters": dlq}
+        self._min_idle_s = min_idle
+
+    def _make_source(self) -> RedisSource:
+        return RedisSource(
+            connect(self._url, "RedisStreamConsumer"),
+            *self._place,
+            is_named=self._is_named,
+            min_idle_s=self._min_idle_s,
+            slots=self._settings.concurrency,
+            **self._targets,
+        )

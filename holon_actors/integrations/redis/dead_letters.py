@@ -1,0 +1,96 @@
+"""The dead letters of a group, in a stream of Redis."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Any, Self
+
+from holon_actors.integrations.consuming.letters import DeadLetter, LetterNotFound
+from holon_actors.integrations.redis.connection import connect, disconnect
+from holon_actors.integrations.redis.letters import LETTER_FIELDS, original_fields
+from holon_actors.integrations.redis.stream import retry_stream
+
+__all__ = ["RedisDeadLetters"]
+
+PAGE = 500
+
+
+class RedisDeadLetters:
+    """Reads the stream `dlq`. Letters that were given back are found in the stream for that."""
+
+    def __init__(self, *, url: str, stream: str, group: str, dlq: str) -> None:
+        self._client = connect(url, "RedisDeadLetters")
+        self._stream = stream
+        self._group = group
+        self._letters = dlq
+        self._retries = retry_stream(stream, group)
+
+    async def read(self, limit: int | None = None) -> Sequence[DeadLetter]:
+        """See `DeadLetters`."""
+        replayed = {fields.get(b"letter") async for _, fields in self._entries(self._retries)}
+        found: list[DeadLetter] = []
+        async for each, fields in self._entries(self._letters):
+            if limit is not None and len(found) >= limit:
+                break
+            own = fields.get(b"source"), fields.get(b"group")
+            if own == (self._stream.encode(), self._group.encode()):
+                found.append(self._letter(each, fields, is_replayed=self._mark(each) in replayed))
+        return found
+
+    async def _entries(self, stream: str) -> AsyncIterator[tuple[bytes, dict[bytes, bytes]]]:
+        """Yield all entries, page by page."""
+        after = "-"
+        while page := await self._page(stream, after, "+"):
+            for each, fields in page:
+                yield each, fields
+            after = "(" + page[-1][0].decode()
+
+    async def _page(self, stream: str, first: str, last: str) -> Any:
+        return await self._client.xrange(stream, first, last, count=PAGE)
+
+    def _mark(self, letter: bytes) -> bytes:
+        """Return what tells in the other stream which letter was given back."""
+        return self._letters.encode() + b"/" + letter
+
+    def _letter(self, each: bytes, fields: dict[bytes, bytes], *, is_replayed: bool) -> DeadLetter:
+        others = original_fields(fields)
+        content = others.pop(b"data", b"")
+        return DeadLetter(
+            id=each.decode(),
+            time=int(each.partition(b"-")[0]) / 1000,
+            source=self._stream,
+            place=fields.get(b"entry", b"").decode(),
+            group=self._group,
+            error=fields.get(b"error", b"").decode("utf-8", "replace"),
+            attempts=int(fields.get(b"deliveries", b"0")),
+            content=content,
+            headers={_text(name): _text(value) for name, value in others.items()},
+            replayed=is_replayed,
+            stack=_text(fields.get(b"holon-stack", b"")),
+        )
+
+    async def replay(self, letters: Sequence[DeadLetter]) -> None:
+        """See `DeadLetters`."""
+        for letter in letters:
+            page = await self._page(self._letters, letter.id, letter.id)
+            if not page:
+                raise LetterNotFound(f"the dead letter {letter.id!r} was dropped meanwhile")
+            ((each, fields),) = page
+            kept = {name: value for name, value in fields.items() if name not in LETTER_FIELDS}
+            entry: dict[Any, Any] = {**kept, b"letter": self._mark(each)}
+            await self._client.xadd(self._retries, entry)
+
+    async def drop(self, letters: Sequence[DeadLetter]) -> None:
+        """See `DeadLetters`."""
+        if letters:
+            await self._client.xdel(self._letters, *(letter.id for letter in letters))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await disconnect(self._client)
+
+
+def _text(value: bytes) -> str:
+    return value.decode("utf-8", "replace")

@@ -1,0 +1,74 @@
+"""Steps that the server does at once, in Lua. Times are in milliseconds, of the server's clock."""
+
+from __future__ import annotations
+
+__all__ = ["BEGIN_KEY", "FINISH_KEY", "LEAVE", "LOCK", "RENEW", "TAKE", "UNLOCK"]
+
+# Take a lock for ARGV[2], and return a number that is larger than that of any owner before.
+LOCK = """
+if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
+  return redis.call('INCR', KEYS[2])
+end
+return false
+"""
+
+# Hold a lock for ARGV[2] more, or give it back, if it is still that of owner ARGV[1].
+RENEW = """
+if redis.call('GET', KEYS[1]) == ARGV[1] then
+  return redis.call('PEXPIRE', KEYS[1], ARGV[2])
+end
+return 0
+"""
+UNLOCK = """
+if redis.call('GET', KEYS[1]) == ARGV[1] then
+  return redis.call('DEL', KEYS[1])
+end
+return 0
+"""
+
+# Remove consumer ARGV[2] of group ARGV[1], unless it has entries: they would go with it.
+LEAVE = """
+if #redis.call('XPENDING', KEYS[1], ARGV[1], '-', '+', 1, ARGV[2]) == 0 then
+  return redis.call('XGROUP', 'DELCONSUMER', KEYS[1], ARGV[1], ARGV[2])
+end
+return 0
+"""
+
+# Take one of a number of turns (the generic cell rate algorithm). ARGV[1] is the distance between
+# two, and ARGV[2] how far ahead a burst may go. Returns how long to wait, or 0 if it was taken.
+TAKE = """
+local clock = redis.call('TIME')
+local now = clock[1] * 1000 + clock[2] / 1000
+local free = math.max(tonumber(redis.call('GET', KEYS[1]) or 0), now)
+if free - now > tonumber(ARGV[2]) then
+  return math.ceil(free - now - ARGV[2])
+end
+free = free + ARGV[1]
+redis.call('SET', KEYS[1], string.format('%.3f', free), 'PX', math.ceil(free - now) + 1000)
+return 0
+"""
+
+# Take an idempotency key, or return its record: state, fingerprint and answer. ARGV: fingerprint,
+# hold, whether a lost call is taken over, and how long a lost one is remembered.
+BEGIN_KEY = """
+local state, print, answer, held = unpack(
+  redis.call('HMGET', KEYS[1], 'state', 'print', 'answer', 'held'))
+local clock = redis.call('TIME')
+local now = clock[1] * 1000 + clock[2] / 1000
+if state then
+  if state == 'running' and now >= tonumber(held) then state = 'lost' end
+  if not (state == 'lost' and ARGV[3] == '1' and print == ARGV[1]) then
+    return {state, print, answer or ''}
+  end
+end
+redis.call('HSET', KEYS[1], 'state', 'running', 'print', ARGV[1], 'held', now + ARGV[2])
+redis.call('PEXPIRE', KEYS[1], ARGV[4])
+return false
+"""
+FINISH_KEY = """
+if redis.call('EXISTS', KEYS[1]) == 1 then
+  redis.call('HSET', KEYS[1], 'state', 'done', 'answer', ARGV[1])
+  redis.call('PEXPIRE', KEYS[1], ARGV[2])
+end
+return 0
+"""

@@ -1,0 +1,134 @@
+"""What replicas share: results of pure flows, rate limits, and idempotency keys."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import secrets
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from holon_transports.codec import dumps, loads
+
+from holon_actors.integrations.closing import ClosedByBlock
+from holon_actors.integrations.redis.connection import connect, disconnect
+from holon_actors.integrations.redis.scripts import (
+    BEGIN_KEY,
+    FINISH_KEY,
+    RENEW,
+    TAKE,
+    UNLOCK,
+)
+from holon_actors.serving import Record
+
+__all__ = ["RedisStore"]
+
+HOLD_S = 10.0  # of a result that somebody computes; it is renewed while that goes on
+LOOK_S = 0.05  # between two looks at a result that somebody else computes
+LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown
+
+
+class RedisStore(ClosedByBlock):
+    """Keeps in Redis what the replicas of a program share.
+
+    - `flow.memoize(ttl=60, store=store)`: results, computed once for all replicas
+    - `flow.rate_limit("10/s", store=store)`: one limit for all replicas
+    - `idempotency_store=store`: of servers
+
+    `prefix` begins all keys. Use it in `async with`, or call `close` in the end.
+    """
+
+    def __init__(self, url: str, *, prefix: str = "holon") -> None:
+        client = connect(url, "RedisStore")
+        self._client = client
+        self._prefix = prefix
+        self._renew = client.register_script(RENEW)
+        self._unlock = client.register_script(UNLOCK)
+        self._take = client.register_script(TAKE)
+        self._begin = client.register_script(BEGIN_KEY)
+        self._finish = client.register_script(FINISH_KEY)
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await disconnect(self._client)
+
+    # --- results ---
+
+    async def cached(
+        self, name: str, value: Any, ttl: float | None, compute: Callable[[], Awaitable[Any]]
+    ) -> Any:
+        """Return the result of a flow for an input. Of all who ask at once one computes it."""
+        digest = hashlib.blake2b(dumps(_in_order(value)), digest_size=16).hexdigest()
+        key = f"{self._prefix}:result:{{{name}:{digest}}}"
+        lock, owner = f"{key}:lock", secrets.token_hex(8)
+        while (known := await self._client.get(key)) is None:
+            if not await self._client.set(lock, owner, nx=True, px=int(1000 * HOLD_S)):
+                await asyncio.sleep(LOOK_S)
+                continue
+            try:
+                known = await self._client.get(key)  # somebody may have been quicker
+                if known is not None:
+                    break
+                result = await self._held(lock, owner, compute())
+                expires_ms = None if ttl is None else max(1, int(1000 * ttl))
+                await self._client.set(key, dumps(result), px=expires_ms)
+                return result
+            finally:
+                await self._unlock([lock], [owner])
+        return loads(bytes(known))  # type: ignore[arg-type]  # no text was asked for
+
+    async def _held(self, lock: str, owner: str, work: Awaitable[Any]) -> Any:
+        """Await a result, and hold the lock meanwhile."""
+        task = asyncio.ensure_future(work)
+        try:
+            while not (await asyncio.wait([task], timeout=HOLD_S / 3))[0]:
+                await self._renew([lock], [owner, int(1000 * HOLD_S)])
+            return task.result()
+        finally:
+            task.cancel()
+
+    # --- rate limits ---
+
+    async def take_turn(self, name: str, distance: float, burst: float) -> float:
+        """Take a turn, or return the seconds to wait before one is free."""
+        key = f"{self._prefix}:rate:{name}"
+        wait_ms = await self._take([key], [1000 * distance, 1000 * burst])
+        return float(wait_ms) / 1000
+
+    # --- idempotency keys, see `IdempotencyStore` ---
+
+    def _key(self, key: str) -> str:
+        return f"{self._prefix}:call:{key}"
+
+    async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
+        """Take a key, or return its record."""
+        arguments: list[Any] = [fingerprint, 1000 * hold, int(again), int(1000 * LOST_S)]
+        found = await self._begin([self._key(key)], arguments)
+        if found is None:
+            return None
+        state, kept, answer = found
+        return Record(kept.decode(), state.decode(), bytes(answer))
+
+    async def renew(self, key: str, hold: float) -> None:
+        """Hold a key for longer."""
+        seconds, micros = await self._client.time()
+        held = 1000 * seconds + micros / 1000 + 1000 * hold
+        if await self._client.exists(self._key(key)):
+            await self._client.hset(self._key(key), "held", str(held))
+
+    async def finish(self, key: str, answer: bytes, keep: float) -> None:
+        """Store an answer."""
+        await self._finish([self._key(key)], [answer, int(1000 * keep)])
+
+    async def forget(self, key: str) -> None:
+        """Free a key."""
+        await self._client.delete(self._key(key))
+
+
+def _in_order(value: Any) -> Any:
+    """Return a value whose dicts are sorted, as equal ones have to give equal keys."""
+    if type(value) is dict:
+        return {key: _in_order(value[key]) for key in sorted(value, key=repr)}
+    if type(value) in (list, tuple):
+        return type(value)(map(_in_order, value))
+    return value

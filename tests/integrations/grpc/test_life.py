@@ -1,0 +1,81 @@
+"""How a gRPC server begins and ends, and what it needs."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from holon_actors import Engine, flow
+from holon_actors.integrations.grpc import GrpcClient, GrpcServer
+from tests.support.waiting import until
+
+WITHOUT_GRPC = "import sys; sys.modules['grpc'] = sys.modules['google'] = None\n"
+
+
+@flow
+def add(x: int, y: int) -> int:
+    return x + y
+
+
+async def test_run_serves_until_sigterm() -> None:
+    server = GrpcServer(flows=[add])
+    running = asyncio.ensure_future(server.run())
+    await until(lambda: server.ready)
+    async with GrpcClient(server.address) as client:
+        assert await client.call("add", [1, 2]) == 3
+        os.kill(os.getpid(), signal.SIGTERM)
+        assert await running == 0
+
+
+async def test_a_server_goes_on_if_only_its_port_is_kept() -> None:
+    engine = Engine()
+
+    async def port() -> int:
+        server = GrpcServer(flows=[add], engine=engine)
+        await server.start()
+        return server.port
+
+    address = f"127.0.0.1:{await port()}"
+    gc.collect()
+    async with GrpcClient(address) as client:
+        assert await client.call("add", [1, 2]) == 3
+    await engine.shutdown()
+
+
+async def test_a_server_ends_the_engine_that_it_has_started() -> None:
+    engine = Engine()
+    async with GrpcServer(flows=[add], engine=engine):
+        assert engine._state == "running"
+    assert engine._state == "closed"
+
+
+def test_without_grpc_its_extra_is_named_on_construction() -> None:
+    code = WITHOUT_GRPC + (
+        "from holon_actors import MissingExtra\n"
+        "from holon_actors.integrations.grpc import *\n"
+        "for make in (lambda: GrpcServer(flows=[len]), lambda: GrpcClient('127.0.0.1:1'),\n"
+        "             lambda: proto_of([len]), lambda: server_credentials('a', 'b')):\n"
+        "    try:\n"
+        "        make()\n"
+        "    except MissingExtra as error:\n"
+        "        print(error)\n"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout.count('pip install "holon-actors[grpc]"') == 4
+
+
+def test_the_command_names_the_extra_in_one_line(tmp_path: Path) -> None:
+    file = tmp_path / "flows.py"
+    file.write_text("from holon_actors import flow\n\n@flow\ndef one() -> int:\n    return 1\n")
+    code = WITHOUT_GRPC + "from holon_actors.cli.main import main; main()"
+    for option in ("--grpc=0", "--proto"):
+        command = [sys.executable, "-c", code, "serve", str(file), option]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert done.returncode == 1
+        assert 'pip install "holon-actors[grpc]"' in done.stderr
+        assert done.stderr.count("\n") == 1

@@ -1,0 +1,115 @@
+"""A real Kafka for the tests of this folder, or that of HOLON_KAFKA_BOOTSTRAP."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+
+from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+from tests.support.services.kafka import KafkaBroker
+from tests.support.services.server import ServiceMissing, skip_or_fail
+
+
+@pytest.fixture(scope="session")
+def bootstrap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    known = os.environ.get("HOLON_KAFKA_BOOTSTRAP")
+    if known:
+        yield known
+        return
+    with own_broker(tmp_path_factory.mktemp("kafka")) as broker:
+        broker.start()
+        yield broker.address
+
+
+@contextmanager
+def own_broker(folder: Path, login: tuple[str, str] | None = None) -> Iterator[KafkaBroker]:
+    """Yield a broker that has not started yet, and kill it at the end."""
+    try:
+        broker = KafkaBroker(folder, login=login)
+    except ServiceMissing as error:
+        skip_or_fail(error)
+    try:
+        yield broker
+    finally:
+        broker.kill()
+
+
+@asynccontextmanager
+async def running(client: Any) -> AsyncIterator[Any]:
+    """Yield a client of aiokafka. Its own `async with` may leave connections behind."""
+    try:
+        await start_client(client)
+        yield client
+    finally:
+        await stop_client(client)
+
+
+class Topics:
+    """Makes topics, fills them, and reads them to their end."""
+
+    def __init__(self, bootstrap: str) -> None:
+        self.bootstrap = bootstrap
+
+    async def make(self, *names: str, partitions: int = 2) -> None:
+        async with self._admin() as admin:
+            await admin.create_topics([NewTopic(name, partitions, 1) for name in names])
+            # The broker learns of them a moment after the controller has answered.
+            while not {*names} <= {*await admin.list_topics()}:  # noqa: ASYNC110  # nobody tells
+                await asyncio.sleep(0.01)
+
+    async def new(self, partitions: int = 2) -> str:
+        """Make a topic that nobody else has."""
+        name = f"topic-{uuid4().hex[:12]}"
+        await self.make(name, partitions=partitions)
+        return name
+
+    async def committed(self, topic: str, group: str) -> int:
+        """Return the sum of the offsets that a group has committed."""
+        async with self._admin() as admin:
+            offsets = await admin.list_consumer_group_offsets(group)
+        return sum(each.offset for part, each in offsets.items() if part.topic == topic)
+
+    async def until_committed(self, topic: str, group: str, least: int) -> None:
+        """Wait until a group has committed so many records."""
+        while await self.committed(topic, group) < least:  # noqa: ASYNC110  # nobody tells
+            await asyncio.sleep(0.05)
+
+    def _admin(self) -> AbstractAsyncContextManager[AIOKafkaAdminClient]:
+        return running(AIOKafkaAdminClient(bootstrap_servers=self.bootstrap))
+
+    async def fill(self, topic: str, *values: bytes) -> None:
+        async with AIOKafkaProducer(bootstrap_servers=self.bootstrap) as producer:
+            for number, value in enumerate(values):
+                await producer.send(topic, value, key=b"k%d" % number)
+
+    async def read(self, topic: str) -> list[Any]:
+        """Return all committed records."""
+        consumer = AIOKafkaConsumer(
+            topic,
+            bootstrap_servers=self.bootstrap,
+            isolation_level="read_committed",
+            auto_offset_reset="earliest",
+        )
+        async with running(consumer):
+            parts = list(consumer.assignment())
+            await consumer.seek_to_beginning(*parts)
+            ends = await consumer.end_offsets(parts)
+            records = []
+            while any([await consumer.position(part) < ends[part] for part in parts]):
+                for found in (await consumer.getmany(timeout_ms=200)).values():
+                    records += found
+            return records
+
+
+@pytest.fixture
+def topics(bootstrap: str) -> Topics:
+    return Topics(bootstrap)

@@ -1,0 +1,271 @@
+"""What a member does when a broker that the tests play fails at a bad moment."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+import pytest
+from aiokafka import TopicPartition
+from aiokafka.errors import IllegalStateError, KafkaConnectionError
+from aiokafka.structs import OffsetAndMetadata
+
+from holon_actors import flow
+from holon_actors.integrations.kafka import KafkaRunner
+from holon_actors.integrations.kafka import source as sources
+from holon_actors.integrations.kafka.transactions import PartitionTransactions
+from tests.support.waiting import until
+
+PART = TopicPartition("in", 0)
+
+
+@dataclass
+class Record:
+    topic: str
+    partition: int
+    offset: int
+    value: bytes
+    key: bytes | None = None
+    headers: tuple[Any, ...] = ()
+
+
+class Kafka:
+    """A broker with one partition, and the clients of one member, all in one."""
+
+    def __init__(self) -> None:
+        self.records: list[bytes] = []
+        self.offset = OffsetAndMetadata(-1, "")
+        self.position_now = 0
+        self.assigned: set[TopicPartition] = set()
+        self.listener: Any = None
+        self.sent: list[bytes | None] = []
+        self.failures: dict[str, Exception] = {}  # of the next call
+        self.gates: dict[str, asyncio.Event] = {}  # that calls wait for
+        self.at: set[str] = set()  # the gates that somebody waits at
+        self.consumer = self.admin = self.producer = self
+
+    async def _meet(self, what: str) -> None:
+        if what in self.gates:
+            self.at.add(what)
+            await self.gates[what].wait()
+        if what in self.failures:
+            raise self.failures.pop(what)
+
+    async def start(self) -> None:
+        pass
+
+    async def stop(self) -> None:
+        pass
+
+    async def join(self, topics: list[str], listener: Any) -> None:
+        self.listener = listener
+        await self.assign(PART)
+
+    async def assign(self, *partitions: TopicPartition) -> None:
+        """Do what aiokafka does in a rebalance. It only logs the errors of listeners."""
+        for told in (self.listener.on_partitions_revoked, self.listener.on_partitions_assigned):
+            try:
+                await told(set(self.assigned))
+            except KafkaConnectionError:
+                pass
+            self.assigned = set(partitions)
+
+    async def list_topics(self) -> list[str]:
+        return ["in", "in.group.retry", "out"]
+
+    async def list_consumer_group_offsets(self, _: str) -> Mapping[Any, OffsetAndMetadata]:
+        await self._meet("offsets")
+        return {PART: self.offset}
+
+    def assignment(self) -> set[TopicPartition]:
+        return self.assigned
+
+    def paused(self) -> set[TopicPartition]:
+        return set()
+
+    def seek(self, _: TopicPartition, offset: int) -> None:
+        self.position_now = offset
+
+    async def seek_to_beginning(self, _: TopicPartition) -> None:
+        self.position_now = 0
+
+    async def getmany(self, **_: Any) -> dict[TopicPartition, list[Record]]:
+        await asyncio.sleep(0.001)
+        first, self.position_now = self.position_now, len(self.records)
+        found = enumerate(self.records[first:], first)
+        records = [Record("in", 0, offset, value) for offset, value in found]
+        return {PART: records} if PART in self.assigned and records else {}
+
+    async def end_offsets(self, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
+        await self._meet("ends")
+        return dict.fromkeys(partitions, len(self.records))
+
+    async def position(self, partition: TopicPartition) -> int:
+        if partition not in self.assigned:
+            raise IllegalStateError("not assigned")
+        return self.position_now
+
+    async def send(self, _: str, value: bytes | None, **__: Any) -> asyncio.Future[None]:
+        self.sent.append(value)
+        written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        written.set_result(None)
+        return written
+
+    async def commit(self, offsets: Mapping[Any, tuple[int, str]]) -> None:
+        await self._meet("commit")
+        self.offset = OffsetAndMetadata(*offsets[PART])
+
+
+@pytest.fixture
+def kafka(monkeypatch: pytest.MonkeyPatch) -> Kafka:
+    found = Kafka()
+    monkeypatch.setattr(sources, "Clients", lambda *_: found)
+    monkeypatch.setattr(sources, "COMMIT_S", 0.01)
+    return found
+
+
+ran: list[int] = []
+
+
+@flow
+def note(x: int) -> int:
+    ran.append(x)
+    return x
+
+
+@pytest.fixture
+def runner() -> Callable[..., KafkaRunner]:
+    ran.clear()
+    place = {"bootstrap": "127.0.0.1:1", "topic": "in", "group": "group", "flow": note}
+    return lambda **options: KafkaRunner(**{**place, **options})
+
+
+Runner = Callable[..., KafkaRunner]
+
+
+async def test_the_first_records_run_though_their_attempts_could_not_be_committed_at_once(
+    kafka: Kafka, runner: Runner
+) -> None:
+    kafka.records = [b"1", b"2", b"3"]
+    kafka.failures["commit"] = KafkaConnectionError("away")
+    async with runner():
+        await until(lambda: len(ran) == 3)
+        await until(lambda: kafka.offset.offset == 3)
+    assert sorted(ran) == [1, 2, 3]
+
+
+@pytest.mark.parametrize("guarantee", ["at-least-once", "exactly-once"])
+async def test_a_partition_whose_offset_could_not_be_read_is_opened_later(
+    kafka: Kafka, runner: Runner, guarantee: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sources, "PartitionTransactions", Transactions)
+    kafka.records = [b"1"]
+    kafka.failures["offsets"] = KafkaConnectionError("away")
+    async with runner(guarantee=guarantee, output="out"):
+        await until(lambda: ran)
+
+
+async def test_rule_34_a_partition_that_goes_to_another_member_begins_nothing_more(
+    kafka: Kafka, runner: Runner
+) -> None:
+    async with runner() as found:
+        kafka.gates["commit"] = asyncio.Event()
+        kafka.records = [b"1"]
+        await until(lambda: "commit" in kafka.at)  # with the attempt, before the record runs
+        leaving = asyncio.ensure_future(kafka.assign())
+        await asyncio.sleep(0)
+        kafka.gates.pop("commit").set()
+        await leaving
+        polled = found.last_progress
+        await until(lambda: found.last_progress != polled)
+    assert ran == []
+
+
+async def test_a_rebalance_while_the_lag_is_measured_ends_no_session(
+    kafka: Kafka, runner: Runner, caplog: pytest.LogCaptureFixture
+) -> None:
+    kafka.gates["ends"] = asyncio.Event()
+    async with runner() as found:
+        await until(lambda: "ends" in kafka.at)
+        await kafka.assign()
+        kafka.gates.pop("ends").set()
+        polled = found.last_progress
+        await until(lambda: found.last_progress != polled)
+    assert "IllegalStateError" not in caplog.text
+
+
+class Transactions(PartitionTransactions):
+    """Commits that can be held up, and are done all the same if nobody waits any more."""
+
+    written: ClassVar[list[list[int]]] = []
+    gate: asyncio.Event | None = None
+    failure: Exception | None = None  # of the next commit
+
+    async def start(self) -> None:
+        pass
+
+    async def stop(self) -> None:
+        pass
+
+    async def commit(self, offset: int, metadata: str) -> None:
+        due = sorted(each for each in self._written if each < offset)
+        if due and Transactions.failure is not None:
+            failure, Transactions.failure = Transactions.failure, None
+            raise failure
+        self.written.append(due)
+        if self.gate is not None:
+            await self.gate.wait()
+        for each in due:
+            del self._written[each]
+
+
+async def test_after_a_transaction_that_failed_its_records_run_again_and_are_written_once(
+    kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sources, "PartitionTransactions", Transactions)
+    monkeypatch.setattr(Transactions, "written", [])
+    monkeypatch.setattr(Transactions, "failure", KafkaConnectionError("away"))
+    kafka.records = [b"1", b"2"]
+    kafka.offset = OffsetAndMetadata(0, "")
+    async with runner(guarantee="exactly-once", output="out"):
+        await until(lambda: sum(map(len, Transactions.written)) == 2)
+    assert sorted(offset for due in Transactions.written for offset in due) == [0, 1]
+    assert Counter(ran)[1] == 2
+
+
+async def test_results_under_way_when_a_drain_begins_are_written_once(
+    kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sources, "PartitionTransactions", Transactions)
+    monkeypatch.setattr(Transactions, "written", [])
+    kafka.records = [b"1"]
+    async with runner(guarantee="exactly-once", output="out") as found:
+        gate = asyncio.Event()
+        await until(lambda: ran)
+        monkeypatch.setattr(Transactions, "gate", gate)
+        await until(lambda: [0] in Transactions.written)
+        draining = asyncio.ensure_future(found.drain())
+        await asyncio.sleep(0)
+        gate.set()
+        await draining
+    assert [due for due in Transactions.written if due] == [[0]]
+
+
+async def test_rule_37_an_attempt_that_a_drain_did_not_let_end_counts_nowhere(
+    kafka: Kafka, runner: Runner
+) -> None:
+    @flow
+    async def hang(x: int) -> None:
+        ran.append(x)
+        await asyncio.Event().wait()
+
+    kafka.records = [b"1", b"2"]
+    kafka.offset = OffsetAndMetadata(0, "")
+    async with runner(flow=hang) as found:
+        await until(lambda: len(ran) == 2)
+        assert kafka.offset.metadata == "0:1,1:1,"
+        assert await found.drain(0.01) == 2
+    assert kafka.offset == OffsetAndMetadata(0, "")

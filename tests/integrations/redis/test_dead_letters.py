@@ -1,0 +1,117 @@
+"""Dead letters in a real Redis."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+from redis.asyncio import Redis
+
+from holon_actors import flow
+from holon_actors.cli.main import cli
+from holon_actors.integrations.consuming.letters import LetterNotFound
+from holon_actors.integrations.redis import RedisDeadLetters, RedisStreamConsumer
+from tests.integrations.dead_letters import dlq, listed
+from tests.support.waiting import until
+
+
+async def test_letters_are_listed_given_back_to_their_group_alone_and_dropped(
+    client: Redis, redis_url: str
+) -> None:
+    ran, mended = Counter[Any](), set[str]()
+
+    def consumer(group: str) -> RedisStreamConsumer:
+        @flow
+        def check(x: int) -> None:
+            ran[group, x] += 1
+            if group not in mended:
+                raise ValueError(f"{x} in {group}")
+
+        return RedisStreamConsumer(
+            url=redis_url, stream="sold", group=group, flow=check, dlq="sold.dead", max_attempts=1
+        )
+
+    for number in range(3):
+        await client.xadd("sold", {"data": f"{number}", "shop": "west"})
+    mended.add("b")
+    async with consumer("a") as first, consumer("b") as second:
+        await until(lambda: first.counts["dead"] == 3 and second.counts["done"] == 3)
+        place = ["--redis", redis_url, "--stream", "sold", "--group", "a", "--dlq", "sold.dead"]
+        letters = await asyncio.to_thread(dlq, "list", place)
+        assert {letter["value"] for letter in letters} == {"0", "1", "2"}
+        assert {letter["error"] for letter in letters} >= {"ValueError: 1 in a"}
+        assert letters[0]["headers"] == {"shop": "west"}
+        assert len(await asyncio.to_thread(dlq, "list", place, "--limit", "2")) == 2
+        mended.add("a")
+        told = await asyncio.to_thread(dlq, "replay", place, "--limit", "1", "--dry-run")
+        assert told == {"replayed": [letters[0]["id"]], "dry_run": True}
+        assert first.counts["done"] == 0
+        await asyncio.to_thread(dlq, "replay", place, letters[1]["id"])
+        await until(lambda: first.counts["done"] == 1)
+        marks = dict(await asyncio.to_thread(listed, place))
+        assert marks == {letter["value"]: letter is letters[1] for letter in letters}
+        await asyncio.to_thread(dlq, "replay", place)  # those that were not given back before
+        await until(lambda: first.counts["done"] == 3)
+    assert [ran["b", number] for number in range(3)] == [1, 1, 1]
+    assert [ran["a", number] for number in range(3)] == [2, 2, 2]
+    await asyncio.to_thread(dlq, "drop", place, letters[0]["id"])
+    assert len(await asyncio.to_thread(listed, place)) == 2
+    shown = await asyncio.to_thread(CliRunner().invoke, cli, ["dlq", "show", *place])
+    assert "ValueError" in shown.stdout
+    assert ", in check\n" in shown.stdout
+    await asyncio.to_thread(dlq, "drop", place)
+    assert await client.xlen("sold.dead") == 0
+
+
+def test_an_unknown_letter_and_a_wrong_word_are_named(redis_url: str) -> None:
+    place = ["--redis", redis_url, "--stream", "none", "--group", "a", "--dlq", "none.dead"]
+    ended = CliRunner().invoke(cli, ["dlq", "show", "1-1", *place])
+    assert ended.exit_code == 3
+    assert "no dead letter '1-1'" in ended.output
+    ended = CliRunner().invoke(cli, ["dlq", "burn", *place])
+    assert ended.exit_code == 2
+    assert "list, show, replay or drop" in ended.output
+    ended = CliRunner().invoke(cli, ["dlq", "list", *place])
+    assert ended.stdout == "(no dead letters)\n"
+
+
+async def test_a_letter_that_somebody_has_dropped_meanwhile_is_named(
+    client: Redis, redis_url: str
+) -> None:
+    fields = {"data": "1", "source": "gone", "group": "a", "error": "no"}
+    await client.xadd("gone.dead", dict(fields))
+    place = {"url": redis_url, "stream": "gone", "group": "a", "dlq": "gone.dead"}
+    async with RedisDeadLetters(**place) as letters:
+        found = await letters.read()
+        await letters.drop(found)
+        with pytest.raises(LetterNotFound, match="dropped meanwhile"):
+            await letters.replay(found)
+
+
+async def test_fields_named_like_those_of_a_letter_survive_two_failures(
+    client: Redis, redis_url: str
+) -> None:
+    names = "error", "source", "group", "entry", "deliveries", "letter", "holon-original-error"
+    own = {name: f"my {name}" for name in names}
+    failures = [ValueError("second"), ValueError("first")]
+
+    def check(x: int) -> int:
+        if failures:
+            raise failures.pop()
+        return x
+
+    await client.xadd("clash", {"data": "1", **own})
+    place: Any = {"url": redis_url, "stream": "clash", "group": "a", "dlq": "clash.dead"}
+    consumer = RedisStreamConsumer(flow=check, output="clash.out", max_attempts=1, **place)
+    async with consumer, RedisDeadLetters(**place) as letters:
+        for count, text in enumerate(("first", "second"), 1):
+            await until(lambda count=count: consumer.counts["dead"] == count)
+            letter = (await letters.read())[-1]
+            assert (letter.error, letter.headers) == (f"ValueError: {text}", own)
+            await letters.replay([letter])
+        await until(lambda: consumer.counts["done"])
+    ((_, result),) = await client.xrange("clash.out")
+    assert {name.decode(): value.decode() for name, value in result.items()} == {"data": "1", **own}

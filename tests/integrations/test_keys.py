@@ -1,0 +1,76 @@
+"""Idempotency keys of calls whose inputs and results have classes."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+from enum import Enum
+from typing import Any, Protocol
+
+import pytest
+from pydantic import BaseModel
+
+from holon_actors import Engine, flow
+from holon_actors.integrations.grpc import GrpcClient, GrpcServer
+from holon_actors.integrations.http import HttpClient, HttpServer
+
+ran: list[str] = []
+
+
+class Size(Enum):
+    SMALL = "small"
+
+
+@dataclass
+class Line:
+    name: str
+    size: Size = Size.SMALL
+
+
+class Order(BaseModel):
+    lines: list[Line]
+    due: date
+    total: Decimal = Decimal("1.50")
+
+
+@flow
+def confirm(order: Order, lines: list[Line]) -> Order:
+    ran.append(order.lines[0].name)
+    return order.model_copy(update={"lines": order.lines + lines})
+
+
+class Client(Protocol):
+    async def call(self, name: str, data: Any, /, *, idempotency_key: str) -> Any: ...
+
+
+@asynccontextmanager
+async def over_http(engine: Engine) -> AsyncIterator[Client]:
+    async with (
+        HttpServer(flows=[confirm], engine=engine) as server,
+        HttpClient(server.address) as client,
+    ):
+        yield client
+
+
+@asynccontextmanager
+async def over_grpc(engine: Engine) -> AsyncIterator[Client]:
+    async with (
+        GrpcServer(flows=[confirm], engine=engine) as server,
+        GrpcClient(server.address) as client,
+    ):
+        yield client
+
+
+@pytest.mark.parametrize("serving", [over_http, over_grpc])
+async def test_a_call_with_a_key_runs_once_whatever_its_types(serving: Any) -> None:
+    ran.clear()
+    order = {"lines": [{"name": "tea"}], "due": "2026-01-02"}
+    data = {"order": order, "lines": [{"name": "cake", "size": "small"}]}
+    async with Engine() as engine, serving(engine) as client:
+        first = await client.call("confirm", data, idempotency_key="k")
+        assert await client.call("confirm", data, idempotency_key="k") == first
+    assert first["lines"] == [{"name": "tea", "size": "small"}, {"name": "cake", "size": "small"}]
+    assert ran == ["tea"]

@@ -1,0 +1,408 @@
+"""What a consumer does with the messages of any broker, with one that the tests play."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+
+from holon_actors import ConfigError, flow
+from holon_actors.integrations.consuming import consumer as consumers
+from holon_actors.integrations.consuming.consumer import Consumer
+from holon_actors.integrations.consuming.message import Message, Settled
+from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.settings import ConsumerSettings
+from tests.support.waiting import until
+
+
+class Away(Exception):
+    pass
+
+
+class Broker:
+    """Messages, and what consumers have said of them."""
+
+    def __init__(self, *contents: bytes) -> None:
+        self.new = [Message("s", str(n), each, None) for n, each in enumerate(contents)]
+        self.settled: list[Settled] = []
+        self.sessions = 0
+        self.refusal: Exception | None = None  # of the next connection
+        self.hangs = False
+        self.is_full = False
+        self.swallows = False  # the next cancellation
+        self.loss: Exception | None = None  # raised instead of the next attempt of a message
+
+
+class ScriptedSource:
+    name = "source"
+    away = (Away,)
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self.lag: int | None = None
+        broker.sessions += 1
+
+    async def open(self, session: Session) -> None:
+        refusal, self._broker.refusal = self._broker.refusal, None
+        if refusal is not None:
+            raise refusal
+
+    async def read(self, session: Session) -> Sequence[Message]:
+        while self._broker.hangs or not self._broker.new:
+            try:
+                await asyncio.sleep(0.001)
+            except asyncio.CancelledError:
+                if not self._broker.swallows:
+                    raise
+                self._broker.swallows = False
+            if not self._broker.hangs:
+                return []
+        found, self._broker.new = self._broker.new, []
+        return found
+
+    async def begin_again(self, message: Message) -> bool:
+        loss, self._broker.loss = self._broker.loss, None
+        if loss is not None:
+            raise loss
+        return True
+
+    def letter_refusal(self, message: Message) -> str | None:
+        return None
+
+    async def settle(self, done: Sequence[Settled]) -> None:
+        if self._broker.is_full:
+            raise Away("no room")
+        self._broker.settled += done
+
+    async def flush(self) -> None:
+        pass
+
+    async def close(self) -> None:
+        pass
+
+
+class ScriptedConsumer(Consumer):
+    def __init__(self, broker: Broker, function: Any, **options: Any) -> None:
+        known: dict[str, Any] = {
+            "owner": "ScriptedConsumer",
+            "format": "json",
+            "concurrency": 4,
+            "max_attempts": 1,
+            "timeout": 30.0,
+            "priority": "normal",
+            "output": "out",
+            "letters": "dead",
+            "halts": True,
+        }
+        super().__init__(ConsumerSettings.of(function, **(known | options)), None, None)
+        self._broker = broker
+
+    def _make_source(self) -> ScriptedSource:
+        return ScriptedSource(self._broker)
+
+
+@flow
+def double(x: int) -> int:
+    if x < 0:
+        raise ValueError("negative")
+    return 2 * x
+
+
+async def test_results_and_dead_letters_are_settled_in_the_order_of_their_ends() -> None:
+    broker = Broker(b"1", b"-1", b"{", b"2")
+    async with ScriptedConsumer(broker, double) as consumer:
+        await until(lambda: len(broker.settled) == 4)
+        text = consumer.metrics()
+    assert 'holon_consumer_messages_total{source="source",outcome="dead"} 2' in text
+    found = {each.message.place: (each.result, each.reason) for each in broker.settled}
+    assert found["0"] == (b"2", None)
+    assert found["1"] == (None, "ValueError: negative")
+    assert "not JSON" in str(found["2"][1])
+    assert consumer.counts == {"done": 2, "failed": 0, "dead": 2}
+
+
+@pytest.mark.parametrize(
+    ("form", "content", "result"),
+    [("json", b'"a"', b'"aa"'), ("msgpack", b"\xa1a", b"\xa2aa"), ("bytes", b"a", b"aa")],
+)
+async def test_values_have_the_format_that_was_chosen(
+    form: str, content: bytes, result: bytes
+) -> None:
+    broker = Broker(content)
+    async with ScriptedConsumer(broker, flow(lambda text: 2 * text), format=form):
+        await until(lambda: broker.settled)
+    assert broker.settled[0].result == result
+
+
+async def test_a_flow_that_may_run_once_only_is_not_tried_again_after_an_error_or_a_crash() -> None:
+    ran = list[int]()
+
+    @flow(idempotent=False)
+    def pay(x: int) -> None:
+        ran.append(x)
+        raise ValueError("no money")
+
+    broker = Broker(b"1", b"2")
+    broker.new[1].attempts = 2  # a process has ended with it
+    async with ScriptedConsumer(broker, pay, max_attempts=5):
+        await until(lambda: len(broker.settled) == 2)
+    reasons = {each.message.place: str(each.reason) for each in broker.settled}
+    assert ran == [1]
+    assert reasons["0"] == "ValueError: no money"
+    assert "may have run" in reasons["1"]
+
+
+async def test_a_result_that_cannot_be_written_is_a_dead_letter() -> None:
+    broker = Broker(b"1")
+    async with ScriptedConsumer(broker, flow(lambda x: object()), max_attempts=5):
+        await until(lambda: broker.settled)
+    assert "the result cannot be written" in str(broker.settled[0].reason)
+
+
+async def test_a_result_that_the_broker_would_refuse_for_its_size_is_a_dead_letter() -> None:
+    broker = Broker(b"300", b"100")
+    async with ScriptedConsumer(broker, flow(lambda x: "x" * x), message_max=300):
+        await until(lambda: len(broker.settled) == 2)
+    reasons = {each.message.place: each.reason for each in broker.settled}
+    assert (
+        reasons["0"] == "the result cannot be written: 302 bytes are more than a message may have"
+    )
+    assert reasons["1"] is None
+
+
+@pytest.mark.parametrize("max_attempts", [1, 5])
+async def test_a_message_that_ended_five_processes_is_a_dead_letter_and_runs_no_more(
+    max_attempts: int,
+) -> None:
+    broker = Broker(b"1", b"2")
+    broker.new[0].attempts, broker.new[1].attempts = 6, 5
+    async with ScriptedConsumer(broker, double, max_attempts=max_attempts):
+        await until(lambda: len(broker.settled) == 2)
+    reasons = {each.message.place: each.reason for each in broker.settled}
+    assert "each of 5 attempts has ended its process" in str(reasons["0"])
+    assert reasons["1"] is None
+
+
+async def test_without_a_place_for_letters_a_message_that_fails_stops_what_comes_behind_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holon_actors.integrations.consuming.session.pause_s", lambda *_: 0.001)
+    tries, ran = [0], list[int]()
+
+    @flow
+    def note(x: int) -> None:
+        ran.append(x)
+        if x == 1:
+            tries[0] += 1
+            if tries[0] < 4:
+                raise ValueError("not yet")
+
+    broker = Broker(b"1", b"2", b"3")
+    async with ScriptedConsumer(broker, note, letters=None, concurrency=1):
+        await until(lambda: len(broker.settled) == 3)
+    assert ran == [1, 1, 1, 1, 2, 3]
+
+
+async def test_a_consumer_waits_for_a_broker_that_is_away_at_the_start() -> None:
+    broker = Broker(b"1")
+    broker.refusal = Away("nobody listens")
+    async with ScriptedConsumer(broker, double) as consumer:
+        assert consumer.ready
+        await until(lambda: broker.settled)
+    assert broker.sessions == 1
+
+
+async def test_what_no_later_attempt_can_mend_is_told_to_who_starts_the_consumer() -> None:
+    broker = Broker(b"1")
+    broker.refusal = ConfigError("no such topic")
+    with pytest.raises(ConfigError, match="no such topic"):
+        async with ScriptedConsumer(broker, double):
+            pass
+    assert broker.sessions == 1
+
+
+async def test_rule_31_a_consumer_without_progress_is_noticed_and_begins_anew(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(consumers, "LOOK_S", 0.01)
+    monkeypatch.setattr(consumers, "STUCK_S", 0.05)
+    broker = Broker(b"1")
+    broker.hangs = True
+    async with ScriptedConsumer(broker, double):
+        await until(lambda: broker.sessions == 2)
+        broker.hangs = False
+        await until(lambda: broker.settled)
+    assert "no progress for 0.05 s" in caplog.text
+
+
+async def test_a_session_that_fails_is_started_again() -> None:
+    broker = Broker()
+    async with ScriptedConsumer(broker, double):
+        broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: broker.sessions == 2)
+        broker.new = [Message("s", "1", b"1", None)]
+        await until(lambda: broker.settled)
+
+
+async def test_a_drain_gives_up_what_takes_too_long() -> None:
+    broker = Broker(b"null")
+    cancelled = asyncio.Event()
+
+    @flow
+    async def wait(_: None) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.set()
+
+    async with ScriptedConsumer(broker, wait) as consumer:
+        await until(lambda: not broker.new)
+        assert await consumer.drain(0.01) == 1
+        await cancelled.wait()
+        assert not consumer.ready
+    assert broker.settled == []
+
+
+@pytest.fixture
+def long_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nobody who waits for a pause gets through a test."""
+    monkeypatch.setattr("holon_actors.integrations.consuming.session.pause_s", lambda *_: 3600.0)
+
+
+@pytest.mark.usefixtures("long_pauses")
+async def test_a_drain_does_not_wait_for_the_pause_of_a_message_that_has_failed() -> None:
+    broker = Broker(b"-1")
+    async with ScriptedConsumer(broker, double, max_attempts=5) as consumer:
+        await until(lambda: consumer.counts["failed"])
+        async with asyncio.timeout(10.0):
+            assert await consumer.drain(5.0) == 0
+    assert broker.settled == []
+
+
+async def test_messages_of_a_batch_that_are_given_up_do_not_run_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holon_actors.integrations.consuming.batches.QUICK_S", 3600.0)
+    ran: list[int] = []
+    gate, left = threading.Event(), threading.Event()
+
+    @flow
+    def hang(x: int) -> None:
+        ran.append(x)
+        if x:
+            gate.wait()
+            left.set()
+
+    broker = Broker()
+    async with ScriptedConsumer(broker, hang) as consumer:
+        for number in (4, 8, 12):  # they are quick, so the next ones run together
+            broker.new = [Message("s", "0", b"0", None) for _ in range(4)]
+            await until(lambda number=number: len(broker.settled) == number)
+        broker.new = [Message("s", str(n), b"%d" % n, None) for n in range(1, 5)]
+        await until(lambda: ran[-1])
+        async with asyncio.timeout(10.0):
+            assert await consumer.drain(0.01) == 4
+        gate.set()
+        await asyncio.to_thread(left.wait)
+    assert ran[12:] == [1]
+
+
+async def test_a_session_that_has_failed_begins_none_of_the_messages_that_it_had() -> None:
+    ran: list[int] = []
+
+    @flow
+    async def hang(x: int) -> None:
+        ran.append(x)
+        if x == 1:
+            await asyncio.Event().wait()
+
+    broker = Broker(b"1", b"2", b"3")
+    async with ScriptedConsumer(broker, hang, concurrency=1):
+        await until(lambda: ran)
+        broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: broker.sessions == 2)
+        broker.new = [Message("s", "4", b"4", None)]
+        await until(lambda: broker.settled)
+    assert ran == [1, 4]
+
+
+@pytest.mark.usefixtures("long_pauses")
+async def test_a_source_that_has_stopped_does_not_go_on_when_another_message_of_it_ends() -> None:
+    ran: list[int] = []
+    ends = asyncio.Event()
+
+    @flow
+    async def work(x: int) -> None:
+        ran.append(x)
+        if x == 1:
+            await ends.wait()
+        if x == 2:
+            raise ValueError("always")
+
+    broker = Broker(b"1", b"2")
+    async with ScriptedConsumer(broker, work, letters=None) as consumer:
+        await until(lambda: consumer.counts["failed"])
+        broker.new = [Message("s", "3", b"3", None)]
+        ends.set()
+        await until(lambda: broker.settled and not broker.new)
+        broker.new = [Message("other", "4", b"4", None)]
+        await until(lambda: len(broker.settled) == 2)
+    assert ran == [1, 2, 4]
+
+
+@pytest.mark.usefixtures("long_pauses")
+@pytest.mark.parametrize("attempts", [(3, 1), (1, 3)], ids=["first", "second"])
+async def test_what_fails_for_ever_and_what_may_end_processes_do_not_hold_each_other_up(
+    attempts: tuple[int, int],
+) -> None:
+    broker = Broker(b"-1", b"1")
+    for message, number in zip(broker.new, attempts, strict=True):
+        message.attempts = number
+    async with ScriptedConsumer(broker, double, letters=None, halts=False):
+        await until(lambda: broker.settled)
+    assert broker.settled[0].result == b"2"
+
+
+async def test_a_message_whose_next_attempt_cannot_be_counted_ends_the_session(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holon_actors.integrations.consuming.session.pause_s", lambda *_: 0.001)
+    broker = Broker(b"-1")
+    broker.loss = RuntimeError("the group has gone")
+    async with ScriptedConsumer(broker, double, max_attempts=2):
+        await until(lambda: broker.sessions == 2)
+
+
+async def test_no_bytes_are_bytes_too() -> None:
+    broker = Broker(b"")
+    async with ScriptedConsumer(broker, flow(lambda data: data + b"!"), format="bytes"):
+        await until(lambda: broker.settled)
+    assert broker.settled[0].result == b"!"
+
+
+async def test_after_a_drain_a_consumer_does_not_wait_for_the_broker_once_more() -> None:
+    broker = Broker(b"1")
+    broker.is_full = True
+    async with asyncio.timeout(10.0), ScriptedConsumer(broker, double) as consumer:
+        await until(lambda: not broker.new)
+        assert await consumer.drain(0.01) == 1
+    assert broker.settled == []
+
+
+async def test_a_drain_ends_though_the_client_has_lost_its_cancellation() -> None:
+    broker = Broker(b"1")
+    async with asyncio.timeout(10.0), ScriptedConsumer(broker, double):
+        await until(lambda: broker.settled)
+        broker.swallows = True
+    assert not broker.swallows
+
+
+async def test_a_consumer_that_has_ended_says_that_it_cannot_start_again() -> None:
+    consumer = ScriptedConsumer(Broker(), double)
+    async with consumer:
+        pass
+    with pytest.raises(ConfigError, match="ScriptedConsumer has started before"):
+        await consumer.start()

@@ -1,0 +1,1 @@
+"""Real servers for tests: Kafka and Redis, on free ports of loopback."""
