@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 from collections.abc import Iterator
 
 import psutil
@@ -13,11 +14,21 @@ from hypothesis import settings
 
 from tests.hosts.network import Network, missing, refused
 from tests.support.fork_server import end_fork_server
-from tests.support.last_release import Release, unpack_last_release
+from tests.support.last_release import COMMIT, WITH_WORKERS, Release, unpack_release
+from tests.support.soak import SOAK
 
-# Timings never decide a test, and machines that run tests are busy.
-settings.register_profile("house", deadline=None)
+# Timings never decide a test, and machines that run tests are busy. Only `make soak` looks for new
+# examples: other runs of one commit try the same ones.
+settings.register_profile("house", deadline=None, derandomize=SOAK <= 1)
 settings.load_profile("house")
+
+
+def pytest_configure() -> None:
+    """Programs that were started in the background ignore interrupts, and so would those that the
+    tests start.
+    """
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def pytest_collection_finish() -> None:
@@ -48,11 +59,25 @@ def last_release(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Release:
     """The last release, for child interpreters. Skips where the repository has no history."""
+    return _unpacked(request, tmp_path_factory, COMMIT)
+
+
+@pytest.fixture(scope="session")
+def earlier_version(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """An earlier version with services and workers, like `last_release`."""
+    return _unpacked(request, tmp_path_factory, WITH_WORKERS)
+
+
+def _unpacked(
+    request: pytest.FixtureRequest, paths: pytest.TempPathFactory, commit: str
+) -> Release:
     cache: pytest.Cache | None = getattr(request.config, "cache", None)
-    folder = tmp_path_factory.mktemp("release") if cache is None else cache.mkdir("last-release")
-    release = unpack_last_release(folder)
+    folder = paths.mktemp("release") if cache is None else cache.mkdir("last-release")
+    release = unpack_release(folder, commit)
     if release is None:
-        pytest.skip("the history of the repository does not have the last release")
+        pytest.skip(f"the history of the repository does not have {commit}")
     return release
 
 

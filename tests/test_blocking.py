@@ -31,7 +31,8 @@ from holon_actors import (
     message,
     remotable,
 )
-from holon_actors.blocking import ActorSystem, BlockedLoop, Engine
+from holon_actors.actors.kernel import _thread_asks
+from holon_actors.blocking import ActorSystem, BlockedLoop, Debugger, Engine
 from tests.support.forks import in_fork
 
 
@@ -152,6 +153,36 @@ def test_flows_run_on_a_blocking_engine() -> None:
         with pytest.raises(FlowInputError):
             engine.execute(add, "nonsense")
         assert engine.stats().succeeded == 3
+
+
+def test_a_flow_is_debugged_without_await() -> None:
+    @flow
+    def inc(x: int) -> int:
+        return x + 1
+
+    with Debugger(inc | inc, timeout=20) as debugger:
+        inner = debugger.set_breakpoint("inc")
+        assert debugger.run(1).value == 1
+        assert debugger.step_over().value == 2
+        debugger.edit(10)
+        assert [run.value for run in debugger.history] == [1, 1, 10]
+        debugger.remove_breakpoint(inner)
+        assert debugger.resume().status == "done"
+        assert debugger.result == 11
+        assert debugger.recording().flow == "pipe"
+        assert debugger.run(5, stop_first=True).node == "pipe"  # the end cancels it
+    assert debugger.state.status == "failed"
+
+
+def test_a_debugger_waits_no_longer_than_its_timeout() -> None:
+    async def forever(x: int) -> None:
+        await asyncio.Event().wait()
+
+    with Debugger(flow(forever), timeout=0.01) as debugger:
+        with pytest.raises(TimeoutError):
+            debugger.run(1)
+        assert debugger.state.status == "running"
+        debugger.cancel()
 
 
 def test_an_execution_can_be_cancelled() -> None:
@@ -341,6 +372,26 @@ def test_a_ctrl_c_ends_the_wait_for_an_answer() -> None:
             ref.ask("interrupt", timeout=30.0)
         ref.tell("late")
         assert next(late).ref == ref.ref
+
+
+def test_a_ctrl_c_right_after_the_message_was_sent_ends_the_ask(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    post, asks = _thread_asks.post_ask, []
+
+    def post_and_interrupt(*arguments: Any) -> None:
+        post(*arguments)
+        asks.append(arguments[-1])
+        raise KeyboardInterrupt
+
+    with ActorSystem("bank") as system:
+        account = system.spawn(Account)
+        with monkeypatch.context() as patch:
+            patch.setattr(_thread_asks, "post_ask", post_and_interrupt)
+            with pytest.raises(KeyboardInterrupt):
+                account.ask(Never())
+        account.send(Balance())  # after all that the event loop was told before
+        assert asks[0].done()
 
 
 def test_an_actor_drains_and_is_waited_for() -> None:

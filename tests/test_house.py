@@ -156,8 +156,12 @@ BANNED = {
     "datetime.now",
 }
 SIMULATED = {"actors", "runtime", "distributed"}
-# A worker process is outside any simulation: the time that it is given becomes a deadline there.
-OUTSIDE = {"runtime/_worker_main.py"}
+# Worker processes and the clusters of others are outside any simulation.
+OUTSIDE = {
+    "runtime/_worker_main.py",
+    "distributed/backends/batch_task.py",
+    "distributed/backends/dask_cluster.py",
+}
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,8 @@ Make the system or engine in each worker.
 """
 
 from holon_actors.blocking._loop import BlockedLoop
+from holon_actors.blocking.coordinator import Coordinator, Job
+from holon_actors.blocking.debugger import Debugger
 from holon_actors.blocking.engine import Engine, Execution
 from holon_actors.blocking.ref import ActorRef
 from holon_actors.blocking.router import Router
@@ -20,8 +22,11 @@ __all__ = [
     "ActorSystem",
     "BlockedLoop",
     "Cluster",
+    "Coordinator",
+    "Debugger",
     "Engine",
     "Events",
     "Execution",
+    "Job",
     "Router",
 ]

@@ -7,13 +7,14 @@ import os
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, TypeVar
+from types import TracebackType
+from typing import Any, Self, TypeVar
 
 from holon_actors.actors import SystemNotRunning
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.errors import HolonError
 
-__all__ = ["BlockedLoop", "Loop"]
+__all__ = ["BlockedLoop", "EndedByBlock", "Loop"]
 
 T = TypeVar("T")
 
@@ -122,3 +123,24 @@ async def _cancel_tasks() -> None:
         task.cancel()
     if others:
         await asyncio.wait(others, timeout=_LAST_GRACE_S)
+
+
+class EndedByBlock:
+    """Makes `with` end what has a loop, unless an error goes on in a fork of its process."""
+
+    _loop: Loop
+
+    def _end(self, *, failed: bool) -> None:
+        raise NotImplementedError
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        if kind is None or not self._loop.forked:  # else the first error goes on
+            self._end(failed=kind is not None)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import Future
-from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, TypeVar
 
 from holon_actors import runtime
-from holon_actors.blocking._loop import Loop
+from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows import Flow
 
 __all__ = ["Engine", "Execution"]
@@ -60,7 +59,7 @@ class Execution(Generic[T]):
         return self._loop.call(self._execution.cancel)
 
 
-class Engine:
+class Engine(EndedByBlock):
     """An engine in its own thread. Takes the arguments of `holon_actors.Engine`, except
     `system`.
     """
@@ -107,14 +106,5 @@ class Engine:
             self._loop.close()
         return self._stats
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        if kind is None or not self._loop.forked:  # else the first error goes on
-            self.shutdown(timeout=None if kind is None else 0.0)
+    def _end(self, *, failed: bool) -> None:
+        self.shutdown(timeout=0.0 if failed else None)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from holon_actors import mesh
-from holon_actors.blocking._loop import Loop
+from holon_actors.blocking._loop import EndedByBlock, Loop
 
 __all__ = ["Router"]
 
@@ -15,7 +14,7 @@ __all__ = ["Router"]
 _END = object()
 
 
-class Router:
+class Router(EndedByBlock):
     """A router in its own thread. Takes the arguments of `holon_actors.mesh.Router`, except
     `system`.
     """
@@ -61,17 +60,8 @@ class Router:
             self._loop.run(self._router.stop())
             self._loop.close()
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        if kind is None or not self._loop.forked:  # else the first error goes on
-            self.stop()
+    def _end(self, *, failed: bool) -> None:
+        self.stop()
 
 
 async def _next(items: AsyncGenerator[Any, None]) -> Any:

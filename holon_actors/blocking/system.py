@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 from holon_actors import actors
 from holon_actors.actors import (
@@ -17,7 +16,7 @@ from holon_actors.actors import (
     Strategy,
     SystemStatistics,
 )
-from holon_actors.blocking._loop import Loop
+from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.blocking.ref import ActorRef
 
 if TYPE_CHECKING:
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 __all__ = ["ActorSystem", "Cluster", "Events"]
 
 
-class ActorSystem:
+class ActorSystem(EndedByBlock):
     """An actor system in its own thread. Takes the arguments of `holon_actors.ActorSystem`.
 
     `with ActorSystem("bank") as system:` shuts the system down at the end of the block. Without
@@ -131,17 +130,8 @@ class ActorSystem:
             self._loop.close()
         return self._report
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        if kind is None or not self._loop.forked:  # else the first error goes on
-            self.shutdown()
+    def _end(self, *, failed: bool) -> None:
+        self.shutdown()
 
 
 class Cluster:

@@ -150,8 +150,17 @@ class FlowInput:
                 return text
             return replace(text, notes=(f"{shortened(source)!r} is no file, and read as text",))
         if source[0] in _NUMBER_STARTS:
-            return parse_text(source, _INLINE, "json")  # raises the error with its place
+            self._refuse_number(source)
         return self._missing(source)
+
+    def _refuse_number(self, source: str) -> None:
+        """Raise the error for text that begins like a number, and is neither JSON nor accepted."""
+        try:
+            parse_text(source, _INLINE, "json")
+        except InputRejected as error:
+            misfit = self.misfit(source)
+            why = f"; as text: {misfit.reason}" if misfit else ""
+            raise InputRejected(_INLINE, f"{error.reason}{why}") from error
 
     def _takes_anything(self) -> bool:
         """Return whether the first parameter has no type, so that a misspelt name of a file would
@@ -183,18 +192,18 @@ def inline_document(text: str, where: str, *, exact: bool) -> Document | None:
 
 
 def data_of(source: str | None, limit: int, form: Format | None) -> Any:
-    """Return the value of `--input` for a flow whose types are not known here: stdin for `-`, a
-    file, JSON or plain text.
+    """Return the value of `--input` for a flow whose types are not known here, with all digits and
+    bytes: stdin for `-`, a file, JSON or plain text.
 
     Raises InputMissing and InputRejected.
     """
     if source is None:
         return None
     if source == "-":
-        return read_stdin("input", limit, form=form).value
+        return read_stdin("input", limit, form=form, exact=True).value
     if is_file(source):
-        return read_file(source, "input file", limit, form=form).value
+        return read_file(source, "input file", limit, form=form, exact=True).value
     if looks_like_file(source):
         raise InputMissing("input file", source, "no such file")
-    found = inline_document(source, _INLINE, exact=False)
+    found = inline_document(source, _INLINE, exact=True)
     return source if found is None else found.value

@@ -15,8 +15,8 @@ from holon_actors.cli.errors import CaseFileError
 from holon_actors.cli.formats import Document
 from holon_actors.cli.jsonable import dump_json
 from holon_actors.errors import ConfigError
-from holon_actors.flows.json_values import without_marks
-from holon_actors.runtime.units import parse_duration
+from holon_actors.typed_values.json_values import without_marks
+from holon_actors.typed_values.units import parse_duration
 
 __all__ = [
     "AnyError",

@@ -52,10 +52,12 @@ EXTRAS = {
     "kafka": {"aiokafka": "aiokafka"},
     "redis": {"redis": "redis"},
     "viz": {
+        "aiohttp": "aiohttp",
         "graphviz": "graphviz",
         "prometheus-client": "prometheus_client",
         "opentelemetry-api": "opentelemetry.trace",
         "opentelemetry-sdk": "opentelemetry.sdk.trace",
+        "opentelemetry-exporter-otlp-proto-http": "opentelemetry.exporter.otlp.proto.http",
         "textual": "textual.app",
     },
     "yaml": {"pyyaml": "yaml"},
@@ -70,12 +72,21 @@ if sys.platform != "linux":
 # What each extra is good for. The others are for later versions.
 USES = {
     "raft": "faster Raft groups",
-    "viz": "`holon top`, traces for OpenTelemetry",
+    "mesh": "finding nodes by DNS and Zeroconf",
+    "http": "flows over HTTP, and finding nodes in etcd and Consul",
+    "grpc": "flows over gRPC",
+    "kafka": "flows on Kafka topics",
+    "redis": "flows on Redis streams, and what replicas share",
+    "viz": "`holon top`, `holon dashboard`, traces for OpenTelemetry",
     "yaml": "input in YAML",
     "testing": "strategies and stateful tests for Hypothesis",
     "fast": "a faster event loop",
+    "ray": "running flows on a Ray cluster",
+    "dask": "running flows on a Dask cluster",
 }
 _UNUSED = "nothing uses it yet"
+# Distributions for later versions in extras that are used: they may be missing.
+FOR_LATER = frozenset({"graphviz"})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -141,6 +152,7 @@ def _requirement(distribution: str, module: str) -> Finding:
 def _extra(extra: str, modules: dict[str, str]) -> Finding:
     name = f"extra {extra}"
     use = USES.get(extra, _UNUSED)
+    modules = {dist: modules[dist] for dist in modules if _installed(dist) or dist not in FOR_LATER}
     missing = [dist for dist in modules if not _installed(dist)]
     if missing:
         detail = f"{', '.join(missing)} not installed: pip install 'holon-actors[{extra}]'"

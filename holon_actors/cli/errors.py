@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holon_actors.errors import HolonError
+from holon_actors.errors import HolonError, ResultNotJson
 
 if TYPE_CHECKING:
     from holon_actors.runtime import Span
 
 __all__ = [
     "CaseFileError",
+    "ClusterNotFound",
+    "ClusterNotStarted",
     "CommandMissing",
     "FlowFailed",
     "FlowTimedOut",
@@ -64,15 +66,6 @@ class OutputRejected(HolonError, OSError):
         self.reason = reason
 
 
-class ResultNotJson(HolonError, TypeError):
-    """A flow's result has no JSON form: return plain data, or convert it in the flow."""
-
-    def __init__(self, path: str, reason: str) -> None:
-        super().__init__(f"the result is not JSON at {path}: {reason}")
-        self.path = path
-        self.reason = reason
-
-
 class FlowFailed(HolonError):
     """A flow raised an error, which is the cause. `spans` has the spans of a traced run."""
 
@@ -94,6 +87,14 @@ class FlowTimedOut(HolonError, TimeoutError):
         self.what = what
         self.timeout_s = timeout_s
         self.spans = spans
+
+
+class ClusterNotFound(HolonError, LookupError):
+    """No cluster with this name was started on this machine."""
+
+
+class ClusterNotStarted(HolonError, RuntimeError):
+    """A process of the cluster has not started, or a cluster with this name runs already."""
 
 
 class Interrupted(HolonError):

@@ -8,6 +8,7 @@ setting.
 from __future__ import annotations
 
 import asyncio
+import re
 import traceback
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,9 +27,10 @@ from holon_actors.runtime import (
     Span,
 )
 
-__all__ = ["FinishedRun", "RunOptions", "make_engine", "run_flow"]
+__all__ = ["FinishedRun", "RunOptions", "error_from", "make_engine", "run_flow"]
 
 LIBRARY = str(Path(holon_actors.__path__[0]))
+_LINES = re.compile(r'^ *File "(.+)", line (\d+)', re.MULTILINE)  # of a traceback
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,7 +88,7 @@ async def run_flow(
     except BaseException as error:
         if isinstance(error, asyncio.CancelledError) and _is_cancelled():
             raise
-        raise _error_from(flow, error, plan, _spans(execution)) from error
+        raise error_from(flow, error, plan, _spans(execution)) from error
 
     return FinishedRun(
         result=result,
@@ -102,7 +104,7 @@ def _is_cancelled() -> bool:
     return task is not None and task.cancelling() > 0
 
 
-def _error_from(
+def error_from(
     flow: Flow[Any, Any], error: BaseException, plan: RunOptions, spans: tuple[Span, ...]
 ) -> FlowFailed | FlowTimedOut:
     """Return the error to raise: `error`, with the flow's node and the line of user code it came
@@ -127,8 +129,11 @@ def _line_of(error: BaseException) -> str:
     code.
     """
     frames = traceback.extract_tb(error.__traceback__)
-    own = [frame for frame in frames if _is_users(frame.filename)]
-    return f"{own[-1].filename}:{own[-1].lineno}" if own else ""
+    lines = [(frame.filename, frame.lineno) for frame in frames]
+    for each in getattr(error, "__notes__", ()):  # one has the traceback in a worker process
+        lines += _LINES.findall(str(each))
+    own = [f"{file}:{line}" for file, line in lines if _is_users(file)]
+    return own[-1] if own else ""
 
 
 def _is_users(filename: str) -> bool:

@@ -77,7 +77,7 @@ def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
     yield (KeyboardInterrupt, click.Abort), ExitCode.INTERRUPTED
     yield (errors.FlowTimedOut, attach_errors.NodeNotAnswering), ExitCode.TIMEOUT
     yield (attach_errors.NodeNotReached, attach_errors.NoSystem), ExitCode.UNREACHABLE
-    yield (attach_errors.SystemsAmbiguous,), ExitCode.NOT_FOUND
+    yield (attach_errors.SystemsAmbiguous, errors.ClusterNotFound), ExitCode.NOT_FOUND
     yield (errors.InputMissing, errors.OutputRejected, click.FileError), ExitCode.NOT_FOUND
     yield (click.UsageError, ConfigError, errors.InputRejected), ExitCode.USAGE
 
@@ -91,3 +91,22 @@ def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
     yield (mesh.ServiceNotFound,), ExitCode.NOT_FOUND
     yield (mesh.NoHealthyEndpoint, mesh.ServiceOverloaded), ExitCode.UNREACHABLE
     yield (mesh.CallTimeout,), ExitCode.TIMEOUT
+
+    from holon_actors import distributed  # noqa: PLC0415 - as above
+
+    yield (distributed.JobNotFound,), ExitCode.NOT_FOUND
+    yield (distributed.CoordinatorUnreachable, distributed.NoWorkers), ExitCode.UNREACHABLE
+    yield (distributed.JobTimeout,), ExitCode.TIMEOUT
+    yield (distributed.NotPartitionable, distributed.InputTooLarge), ExitCode.USAGE
+
+    from holon_actors import viz  # noqa: PLC0415 - as above
+    from holon_actors.runtime import WrongIsolation  # noqa: PLC0415 - as above
+
+    yield (viz.NoSuchNode, viz.RecordingError), ExitCode.NOT_FOUND
+    yield (viz.NotPaused, viz.StillRunning, WrongIsolation), ExitCode.USAGE
+
+    from holon_actors.integrations.consuming.letters import (  # noqa: PLC0415 - as above
+        LetterNotFound,
+    )
+
+    yield (LetterNotFound,), ExitCode.NOT_FOUND

@@ -19,7 +19,7 @@ from typing import Any, NoReturn, TypeVar
 
 from holon_actors.cli.errors import Interrupted
 
-__all__ = ["run_interruptible"]
+__all__ = ["kill_and_exit", "run_interruptible"]
 
 T = TypeVar("T")
 
@@ -28,7 +28,7 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 def run_interruptible(body: Coroutine[Any, Any, T], notice: str = "cancelling") -> T:
     """Run `body` on a new event loop and return its result. `notice` says what the first signal
-    has begun.
+    has begun; an empty one is not printed.
 
     Raises Interrupted if a signal ended it. Errors of `body` pass through.
     """
@@ -73,15 +73,16 @@ class _Interrupts:
 
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:
         if self.signal_number is not None:
-            _kill_and_exit(number)
+            kill_and_exit(128 + number)
 
         self.signal_number = number
-        _write_stderr(f"{self._notice}; once more to end at once")
+        if self._notice:
+            _write_stderr(f"{self._notice}; once more to end at once")
         if self._loop is not None and self._task is not None and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._task.cancel)
 
 
-def _kill_and_exit(number: int) -> NoReturn:
+def kill_and_exit(code: int) -> NoReturn:
     """Kill all child processes and exit without any clean-up."""
     import psutil  # noqa: PLC0415 - rarely needed
 
@@ -90,7 +91,7 @@ def _kill_and_exit(number: int) -> NoReturn:
             child.kill()
         except psutil.Error:
             pass  # it has already ended
-    os._exit(128 + number)
+    os._exit(code)
 
 
 def _write_stderr(text: str) -> None:

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from typing import Any
 
+from holon_actors.actors.remote.endpoints import named_peer
 from holon_actors.actors.remote.error_codec import rebuild
-from holon_actors.cli.attach.connection import Access, linked
+from holon_actors.cli.attach.connection import Access, client_name, linked, security_of
 from holon_actors.cli.attach.errors import NodeNotAnswering
 from holon_actors.cli.errors import FlowFailed
-from holon_actors.mesh import CallTimeout
+from holon_actors.errors import HolonError
+from holon_actors.mesh import CallTimeout, Router, StaticDiscovery
+from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.messages import Answered, CallFlow, Describe
 from holon_actors.mesh.node_actor import ACTOR_NAME
-from holon_actors.serving import Code
+from holon_actors.serving import Code, OutcomeUnknown
 
-__all__ = ["call_flow", "describe"]
+__all__ = ["call_flow", "describe", "stream_flow"]
 
 _ACTOR = f"/user/{ACTOR_NAME}"
 _TRANSIT_S = 1.0  # for the way to the node and back, in addition to the time of the call
@@ -32,17 +37,51 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
         return answered.value
     if answered.code == Code.TIMED_OUT.value:
         raise CallTimeout(call.flow, "no answer in time", [endpoint])
+    if answered.code == Code.CANCELLED.value:  # by the node, as it ended
+        raise OutcomeUnknown(call.flow)
     error = rebuild(answered.error)
     if answered.code == Code.FAILED.value:
         raise FlowFailed(call.flow, error, endpoint)
     raise error
 
 
-async def describe(endpoint: str, access: Access) -> dict[str, Any]:
-    """Return what a node knows of its mesh."""
+async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGenerator[Any, None]:
+    """Yield the items of a flow that is a generator. Raises the errors of `call_flow`.
+
+    The node at `endpoint` tells which nodes have the flow. These are asked directly.
+    """
+    found = await describe(endpoint, access)
+    address = found["address"]
+    if access.key is not None:
+        address = with_peer(address, named_peer(endpoint) or found["node"])
+    others = [each["address"] for service in found["services"] for each in service["endpoints"]]
+    router = Router(
+        discovery=StaticDiscovery([address, *others]),
+        name=client_name(access),
+        security=security_of(access),
+        insecure=access.insecure,
+    )
+    options = {
+        "timeout": access.timeout_s,
+        "version": call.version,
+        "plain": True,
+        "json": call.json,
+    }
+    async with router, aclosing(router.stream(call.flow, call.input, **options)) as items:
+        try:
+            async for item in items:
+                yield item
+        except HolonError:
+            raise
+        except Exception as error:
+            raise FlowFailed(call.flow, error, endpoint) from error
+
+
+async def describe(endpoint: str, access: Access, *, schemas: bool = False) -> dict[str, Any]:
+    """Return what a node knows of its mesh, perhaps with the schemas of its own flows."""
     async with linked(endpoint, _ACTOR, access) as node:
         try:
-            found: dict[str, Any] = await node.ask(Describe(), access.timeout_s)
+            found: dict[str, Any] = await node.ask(Describe(schemas), access.timeout_s)
         except TimeoutError:
             raise NodeNotAnswering(endpoint, "Describe", access.timeout_s, "") from None
     return found

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from holon_actors.cli.configuration import option
+from holon_actors.cli.kept_answers import store_option
 from holon_actors.cli.params import DURATION
 
 if TYPE_CHECKING:
@@ -22,18 +24,16 @@ F = TypeVar("F", bound=Callable[..., Any])
 def node_options(function: F) -> F:
     """Add where a node listens, with which keys, and how it finds others, and how much it does."""
     options = (
-        click.option("--name", metavar="NAME", help="The service.  [default: the file's name]"),
-        click.option("--instance", metavar="NAME", help="This replica.  [default: host and port]"),
-        click.option("--bind", metavar="ENDPOINT", help="Listen here instead of at loopback."),
-        click.option(
+        option("--name", metavar="NAME", help="The service.  [default: the file's name]"),
+        option("--instance", metavar="NAME", help="This replica.  [default: host and port]"),
+        option("--bind", metavar="ENDPOINT", help="Listen here instead of at loopback."),
+        option(
             "--advertise", metavar="ENDPOINT", help="Where others find the node, if not at --bind."
         ),
-        click.option("--security", "key", metavar="KEY", help="The secret key of the node."),
-        click.option(
-            "--authorized", metavar="FOLDER", help="The public keys of those who may call."
-        ),
-        click.option("--insecure", is_flag=True, help="Listen beyond this machine without keys."),
-        click.option(
+        option("--security", "key", metavar="KEY", help="The secret key of the node."),
+        option("--authorized", metavar="FOLDER", help="The public keys of those who may call."),
+        option("--insecure", is_flag=True, help="Listen beyond this machine without keys."),
+        option(
             "--heartbeat",
             type=DURATION,
             default="1s",
@@ -41,15 +41,14 @@ def node_options(function: F) -> F:
             metavar="DURATION",
             help="Notice a lost peer within two of these. Longer for machines that are very busy.",
         ),
-        click.option(
+        option(
             "--discovery",
             metavar="WHERE",
-            envvar="HOLON_DISCOVERY",
             help="How to find other nodes: their addresses with commas between them, dns:NAME, "
-            "zeroconf, etcd:URL or consul:URL. HOLON_DISCOVERY in the environment keeps a password "
-            "out of the command line.",
+            "zeroconf, etcd:URL or consul:URL. A URL with a password belongs into the environment, "
+            "or into the file that HOLON_DISCOVERY_FILE names.",
         ),
-        click.option(
+        option(
             "--max-concurrency",
             type=click.IntRange(min=1),
             default=200,
@@ -57,15 +56,16 @@ def node_options(function: F) -> F:
             metavar="N",
             help="Run at most N calls at once; as many may wait.",
         ),
-        click.option(
+        option(
             "--drain-delay",
             type=DURATION,
             metavar="DURATION",
             help="Go on taking calls for so long after SIGTERM, for callers whose news is old.",
         ),
+        store_option,
     )
-    for option in reversed(options):
-        function = option(function)
+    for add in reversed(options):
+        function = add(function)
     return function
 
 
@@ -85,13 +85,14 @@ def discovery_of(where: str | None) -> Discovery | None:
     if where is None:
         return None
     from holon_actors import InvalidAddress, mesh  # noqa: PLC0415  # not for --help
+    from holon_actors.actors.remote.endpoints import named_peer  # noqa: PLC0415  # as above
 
     kind, _, rest = where.partition(":")
     match kind:
         case "zeroconf":
             return mesh.ZeroconfDiscovery()
         case "dns":
-            return mesh.DnsDiscovery(rest)
+            return mesh.DnsDiscovery(rest.partition("?")[0], peer=named_peer(rest) or None)
         case "etcd":
             return mesh.EtcdDiscovery(rest)
         case "consul":

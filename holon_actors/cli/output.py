@@ -21,7 +21,7 @@ import click
 from holon_actors.cli.errors import OutputRejected
 from holon_actors.cli.jsonable import plain
 from holon_actors.cli.rows import is_table, rows_of
-from holon_actors.flows.json_values import escape_bytes, with_marks
+from holon_actors.typed_values.json_values import escape_bytes, with_marks
 
 __all__ = [
     "Format",

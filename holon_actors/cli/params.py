@@ -16,10 +16,12 @@ from holon_actors.errors import ConfigError
 
 __all__ = [
     "DURATION",
+    "HOST_PORT",
     "SIZE",
     "debug_option",
     "flow_argument",
     "input_format_option",
+    "input_option",
     "json_option",
     "max_input_option",
     "plan_options",
@@ -29,8 +31,9 @@ __all__ = [
 if TYPE_CHECKING:
     IntType = click.ParamType[int]
     FloatType = click.ParamType[float]
+    PairType = click.ParamType[tuple[str, int]]
 else:  # older versions of click have no generic class
-    IntType = FloatType = click.ParamType
+    IntType = FloatType = PairType = click.ParamType
 
 FORMATS = ("json", "jsonl", "csv", "yaml", "toml")  # as in `formats`, which --help does not need
 ISOLATIONS = ("auto", "inline", "loop", "thread", "process")
@@ -44,7 +47,7 @@ class SizeType(IntType):
     name = "size"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        from holon_actors.runtime.units import parse_size  # noqa: PLC0415
+        from holon_actors.typed_values.units import parse_size  # noqa: PLC0415
 
         try:
             return parse_size(value)
@@ -60,7 +63,7 @@ class DurationType(FloatType):
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> float:
-        from holon_actors.runtime.units import parse_duration  # noqa: PLC0415
+        from holon_actors.typed_values.units import parse_duration  # noqa: PLC0415
 
         try:
             seconds = parse_duration(value)
@@ -72,8 +75,26 @@ class DurationType(FloatType):
         return seconds
 
 
+class HostPortType(PairType):
+    """Where to listen, from "8080" for a port of loopback, or "0.0.0.0:8080"."""
+
+    name = "host_port"
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> tuple[str, int]:
+        if isinstance(value, tuple):  # converted before
+            return value
+        host, colon, port = str(value).rpartition(":")
+        host = host.removeprefix("[").removesuffix("]") if colon else "127.0.0.1"
+        if not host or not (port.isascii() and port.isdigit() and int(port) < 65_536):
+            self.fail(f"{value!r} is no port from 0 to 65535, and no HOST:PORT", param, ctx)
+        return host, int(port)
+
+
 SIZE = SizeType()
 DURATION = DurationType()
+HOST_PORT = HostPortType()
 
 
 def _note_debug(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
@@ -118,6 +139,11 @@ def timeout_option(function: F) -> F:
         help='Give up after this long ("5s", "250ms") and leave with 124. Loading a file counts by '
         "itself.",
     )(function)
+
+
+def input_option(text: str = "The input, as for `holon run`.") -> Callable[[F], F]:
+    """Add `--input`, which may be given several times. Passed on as `sources`."""
+    return click.option("--input", "sources", metavar="VALUE", multiple=True, help=text)
 
 
 def input_format_option(function: F) -> F:

@@ -50,8 +50,22 @@ class ProgressBar:
     def advance(self) -> None:
         """Count a finished step."""
         self._done += 1
+        self._draw()
+
+    def update(self, done: int, total: int | None) -> None:
+        """Take in how many steps are done, and how many there are, if that is known."""
+        self._done, self._total = done, total
+        self._draw()
+
+    def _draw(self) -> None:
         if self._display is not None and self._row is not None:
-            self._display.update(self._row, completed=self._done)
+            self._display.update(
+                self._row, completed=self._done, total=self._total, steps=self._steps
+            )
+
+    @property
+    def _steps(self) -> str:
+        return "" if self._total is None else f"{self._done}/{self._total}"
 
     def show(self) -> None:
         """Draw the bar, and keep it moving from a thread of its own."""
@@ -63,17 +77,18 @@ class ProgressBar:
             TimeElapsedColumn,
         )
 
-        steps = () if self._total is None else (TextColumn("{task.completed}/{task.total}"),)
         self._display = Progress(
             TextColumn("{task.description}", markup=False),
             BarColumn(),
-            *steps,
+            TextColumn("{task.fields[steps]}"),
             TimeElapsedColumn(),
             console=Console(stderr=True),
             transient=True,
             redirect_stdout=False,
         )
-        self._row = self._display.add_task(self._title, total=self._total, completed=self._done)
+        self._row = self._display.add_task(
+            self._title, total=self._total, completed=self._done, steps=self._steps
+        )
         self._display.start()
 
     def hide(self) -> None:

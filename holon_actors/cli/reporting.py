@@ -8,6 +8,7 @@ terminal.
 from __future__ import annotations
 
 import json
+import re
 import sys
 import traceback
 
@@ -21,6 +22,7 @@ from holon_actors.errors import HolonError
 __all__ = ["note", "printable", "report", "shortened", "visible"]
 
 MESSAGE_LIMIT = 2_000
+_TASK = re.compile(r"task \d+ of flow ")
 
 
 def report(error: BaseException, settings: Settings) -> int:
@@ -87,9 +89,18 @@ def _wording(error: BaseException) -> tuple[str, str]:
 def _text_of(error: BaseException) -> str:
     text = str(error)
     if isinstance(error, HolonError) and text:
-        return text
+        return f"{text}{_place_of(error)}"
     name = type(error).__name__
     return f"{name}: {text}" if text else name
+
+
+def _place_of(error: HolonError) -> str:
+    """Return which task of a job has failed and on which worker, if a note says so and the message
+    does not.
+    """
+    place = getattr(error, "__notes__", [""])[-1]
+    is_news = _TASK.match(place) and place.partition(" of flow ")[0] not in str(error)
+    return f" ({place})" if is_news else ""
 
 
 def _shorten(message: str) -> str:

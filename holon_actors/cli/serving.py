@@ -1,7 +1,7 @@
-"""What the commands have in common that run until they are ended.
+"""The common part of commands that run a server until a signal ends the process.
 
-The first SIGTERM or Ctrl-C lets them drain. They end with 0 after that, with 1 if calls had to be
-cancelled. The second signal ends them at once.
+The first SIGTERM or Ctrl-C starts a drain. After the drain the exit code is 0, or 1 if calls had to
+be cancelled. The second signal ends the process at once.
 """
 
 from __future__ import annotations
@@ -12,35 +12,45 @@ import logging
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Any, Protocol, TypeVar
 
 import click
 
-from holon_actors.cli.errors import InputRejected
+from holon_actors.cli.configuration import config_option, option
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.params import DURATION, debug_option, json_option
+from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
+from holon_actors.cli.params import DURATION, HOST_PORT, debug_option, json_option
 from holon_actors.serving.health import HealthServer
+from holon_actors.serving.metrics import systems_of
 
-__all__ = ["ServingOptions", "serve", "serving_options"]
+__all__ = ["SERVING", "ServingOptions", "serve", "serving_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
+Announce = Callable[[Any, str | None], None]
+LAST_GRACE_S = 1.0
 LEVELS = ("debug", "info", "warning", "error")
+
+_logger = logging.getLogger("holon_actors")
 
 
 @dataclass(frozen=True, kw_only=True)
 class ServingOptions:
     """The values of `serving_options`."""
 
-    health: int | None = None
+    health: tuple[str, int] | None = None  # host and port
     log_level: str = "warning"
     log_format: str = "text"
     drain_timeout: float = 30.0
+    traces: str | None = None  # the URL of a collector
+    trace_sample: float = 0.01
+
+
+SERVING = tuple(field.name for field in fields(ServingOptions))
 
 
 class Server(Protocol):
-    """What `serve` runs."""
+    """The methods of a server that `serve` uses."""
 
     @property
     def ready(self) -> bool: ...
@@ -51,23 +61,22 @@ class Server(Protocol):
 
 
 def serving_options(function: F) -> F:
-    """Add `--health`, `--log-level`, `--log-format`, `--drain-timeout` and `--config`. Passed on as
-    the arguments of `ServingOptions`.
+    """Add `--health`, `--log-level`, `--log-format`, `--drain-timeout`, `--traces`,
+    `--trace-sample` and `--config`. Passed on as the arguments of `ServingOptions`.
     """
-    options = (
-        click.option(
+    options: tuple[Callable[[F], F], ...] = (
+        option(
             "--health",
-            type=click.IntRange(0, 65_535),
-            metavar="PORT",
-            help="Answer /healthz, /readyz and /metrics at this port of loopback.",
+            type=HOST_PORT,
+            metavar="[HOST:]PORT",
+            help="Answer /healthz, /readyz and /metrics here: at a port of loopback, or for probes "
+            "from elsewhere at 0.0.0.0:PORT. No keys are needed to read them.",
         ),
-        click.option(
-            "--log-level", type=click.Choice(LEVELS), default="warning", show_default=True
-        ),
-        click.option(
+        option("--log-level", type=click.Choice(LEVELS), default="warning", show_default=True),
+        option(
             "--log-format", type=click.Choice(("text", "json")), default="text", show_default=True
         ),
-        click.option(
+        option(
             "--drain-timeout",
             type=DURATION,
             default="30s",
@@ -75,62 +84,106 @@ def serving_options(function: F) -> F:
             metavar="DURATION",
             help="How long calls may go on after SIGTERM.",
         ),
-        click.option(
-            "--config",
-            is_eager=True,
-            expose_value=False,
-            callback=_read_config,
-            metavar="FILE",
-            help="Take options from this TOML file: a table for each command.",
+        option(
+            "--traces",
+            metavar="URL",
+            help="Send traces to the OTLP collector at this URL, such as http://127.0.0.1:4318.",
         ),
+        option(
+            "--trace-sample",
+            type=click.FloatRange(0, 1),
+            default=0.01,
+            show_default=True,
+            metavar="SHARE",
+            help="The share of traces that are recorded, from 0 to 1.",
+        ),
+        config_option,
         json_option,
         debug_option,
     )
-    for option in reversed(options):
-        function = option(function)
+    for add in reversed(options):
+        function = add(function)
     return function
 
 
 def serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    announce: Callable[[Any], None],
+    announce: Announce,
 ) -> None:
-    """Run a server until a signal comes, and leave with the exit code. `announce(server)` says that
-    it has started.
+    """Run a server until a signal comes, and exit with the right code. `announce(server, health)`
+    prints that the server has started. `health` is the URL of the health pages, or None.
     """
     with _logging(options):
         abandoned = run_interruptible(_serve(make, options, announce), "draining")
     if abandoned:
-        logging.getLogger("holon_actors").warning("%d calls had to be cancelled", abandoned)
         click.get_current_context().exit(ExitCode.FAILED)
 
 
 async def _serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    announce: Callable[[Any], None],
+    announce: Announce,
 ) -> int:
-    async with make() as server, _health(server, options.health):
-        announce(server)
+    async with (
+        make() as server,
+        _traces(server, options),
+        _health(server, options.health) as health,
+    ):
+        announce(server, health)
         try:
             await asyncio.Event().wait()
         except asyncio.CancelledError:
             task = asyncio.current_task()
             assert task is not None
             task.uncancel()  # the signal asks for a drain
-        return await server.drain(options.drain_timeout)
+        abandoned = await server.drain(options.drain_timeout)
+        if abandoned:
+            _logger.warning("calls that had to be cancelled: %d", abandoned)
+    await _end_tasks()
+    return abandoned
+
+
+async def _end_tasks() -> None:
+    """Exit if there are flows that ignore their cancellation: the event loop would wait for them
+    without end.
+    """
+    left = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in left:
+        task.cancel()
+    if left and (await asyncio.wait(left, timeout=LAST_GRACE_S))[1]:
+        _logger.error("a flow ignores that it was cancelled, and is ended with the process")
+        kill_and_exit(ExitCode.FAILED)
 
 
 @asynccontextmanager
-async def _health(server: Server, port: int | None) -> AsyncIterator[None]:
-    if port is None:
+async def _traces(server: Server, options: ServingOptions) -> AsyncIterator[None]:
+    """Send the traces of a server to a collector during the block, if they are wanted."""
+    systems = systems_of(server)
+    if options.traces is None or not systems:
         yield
         return
-    health = HealthServer(port, ready=lambda: server.ready, metrics=server.metrics)
-    health.start()
+    from holon_actors.viz import TraceRecorder  # noqa: PLC0415  # rarely wanted
+
+    recorder = TraceRecorder(*systems, sample=options.trace_sample, otlp=options.traces)
+    recorder.start()
     try:
         yield
+    finally:
+        await asyncio.to_thread(recorder.stop)
+
+
+@asynccontextmanager
+async def _health(server: Server, address: tuple[str, int] | None) -> AsyncIterator[str | None]:
+    """Serve the health pages during the block. Yields their URL."""
+    if address is None:
+        yield None
+        return
+    host, port = address
+    health = HealthServer(port, host=host, ready=lambda: server.ready, metrics=server.metrics)
+    health.start()
+    try:
+        yield health.url
     finally:
         health.close()
 
@@ -159,7 +212,7 @@ _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 
 
 class _JsonLines(logging.Formatter):
-    """One JSON object a line, with the time in UTC."""
+    """Formats log records as JSON Lines, with the time in UTC."""
 
     def format(self, record: logging.LogRecord) -> str:
         at = time.gmtime(record.created)
@@ -172,23 +225,3 @@ class _JsonLines(logging.Formatter):
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
         return json.dumps(line, ensure_ascii=False)
-
-
-def _read_config(ctx: click.Context, _parameter: click.Parameter, path: str | None) -> None:
-    """Make the values of a file the defaults of the options."""
-    if path is None:
-        return
-    from holon_actors.cli.inputs import read_file  # noqa: PLC0415  # rarely needed
-
-    document = read_file(path, "the configuration", 1_000_000, form="toml")
-    command = ctx.info_name or ""
-    table = document.value.get(command, {}) if isinstance(document.value, dict) else None
-    if not isinstance(table, dict):
-        raise InputRejected(f"the configuration {path!r}", f"[{command}] is no table")
-    known = {parameter.name for parameter in ctx.command.params}
-    values = {str(key).replace("-", "_"): value for key, value in table.items()}
-    for name in values:
-        if name not in known or name == "config":
-            where = f"the configuration {path!r}"
-            raise InputRejected(where, f"[{command}] has {name!r}, which is no option of it")
-    ctx.default_map = {**(ctx.default_map or {}), **values}

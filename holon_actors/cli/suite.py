@@ -18,8 +18,8 @@ from holon_actors.cli.loading import input_when_none_given
 from holon_actors.cli.outcomes import Outcome
 from holon_actors.flows import Flow
 from holon_actors.flows.json_input import FittedInput
-from holon_actors.flows.json_values import without_marks
 from holon_actors.runtime import Engine
+from holon_actors.typed_values.json_values import without_marks
 
 __all__ = ["Suite", "run_suite"]
 

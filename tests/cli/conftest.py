@@ -45,9 +45,10 @@ def _nothing_is_left(tmp_path_factory, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(folder))
     monkeypatch.setattr(tempfile, "tempdir", str(folder))
     threads = set(threading.enumerate())
+    before = {*psutil.Process().children(recursive=True)}  # of other folders, perhaps
     yield
     end_fork_server()
-    assert psutil.Process().children(recursive=True) == []
+    assert {*psutil.Process().children(recursive=True)} <= before
     left = set(threading.enumerate()) - threads
     for thread in left:
         thread.join(timeout=5)  # one that is told to end, as rich's are, may still be doing so

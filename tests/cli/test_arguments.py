@@ -207,7 +207,7 @@ def test_what_can_only_be_a_file_has_to_exist(taker, source, says):
     [
         (greet, "", "empty"),
         (greet, '{"name": "ada"', "not JSON"),
-        (next_year, "2024-03-01", "not JSON: Extra data at line 1 column 5"),
+        (next_year, "2024-03-01", "not JSON: Extra data at line 1 column 5; as text: Input should"),
         (greet, "\udcff", "not UTF-8"),
         (count, "[" + "1," * LIMIT + "1]", "inline input: larger than 1000 bytes"),
     ],

@@ -1,6 +1,7 @@
 """`holon doctor`."""
 
 import json
+import re
 import tomllib
 from importlib import metadata
 from pathlib import Path
@@ -8,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from holon_actors.cli import checks
-from holon_actors.cli.checks import EXTRAS, REQUIREMENTS
+from holon_actors.cli.checks import EXTRAS, FOR_LATER, REQUIREMENTS, USES
 
-PYPROJECT = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+ROOT = Path(__file__).parents[2]
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 
 
 def names(requirements):
@@ -23,6 +25,15 @@ def test_every_requirement_and_extra_of_the_package_is_checked():
     assert set(EXTRAS) == set(extras) - {"all", "dev", "bench"}
     for extra, modules in EXTRAS.items():
         assert set(modules) == names(extras[extra]), extra
+
+
+def test_an_extra_has_a_use_if_something_imports_it():
+    source = "\n".join(path.read_text() for path in (ROOT / "holon_actors").rglob("*.py"))
+    imported = set(re.findall(r"^ *(?:from|import) (\w+)", source, re.MULTILINE))
+    imported.add("uvloop")  # by programs, which choose their event loop
+    for extra, modules in EXTRAS.items():
+        used = {dist for dist, module in modules.items() if module.split(".")[0] in imported}
+        assert used == (set(modules) - FOR_LATER if extra in USES else set()), extra
 
 
 @pytest.mark.usefixtures("_leaves_no_process")
@@ -54,12 +65,18 @@ def test_a_broken_requirement_is_exit_1_and_named(holon, monkeypatch):
 
 def test_an_extra_that_is_not_there_is_no_fault_and_says_how_to_get_it(holon, monkeypatch):
     nothing = {"no-such-distribution": "nothing"}
-    monkeypatch.setattr(checks, "EXTRAS", {"yaml": nothing, "mesh": nothing})
+    monkeypatch.setattr(checks, "EXTRAS", {"yaml": nothing, "later": nothing})
     ended = holon("doctor")
     assert ended.code == 0
     assert "input in YAML; no-such-distribution not installed" in ended.out
     assert "pip install 'holon-actors[yaml]'" in ended.out
-    assert "extra mesh         nothing uses it yet\n" in ended.out
+    assert "extra later        nothing uses it yet\n" in ended.out
+
+
+def test_a_package_that_nothing_uses_yet_is_not_missed(monkeypatch):
+    monkeypatch.setattr(checks, "FOR_LATER", {"no-such-distribution"})
+    found = checks._extra("viz", {"no-such-distribution": "nothing", "click": "click"})
+    assert (found.status, "no-such" in found.detail) == ("ok", False)
 
 
 @pytest.mark.parametrize(("bound", "status"), [("999", "broken"), ("7.1.0", "ok")])

@@ -5,6 +5,7 @@ import signal
 import click
 import pytest
 
+from holon_actors import distributed
 from holon_actors.cli import errors
 from holon_actors.cli.attach.errors import (
     Declined,
@@ -38,6 +39,13 @@ MISFIT = FlowInputError("add", "x", "not a number")
         (errors.FlowFailed("f", MISFIT, ""), 2),
         (errors.FlowFailed("f", WrongIsolation("f", "inline", "no"), ""), 2),
         (errors.InputRejected("x", "no"), 2),
+        (distributed.NotPartitionable("x"), 2),
+        (distributed.JobNotFound("x"), 3),
+        (errors.ClusterNotFound("x"), 3),
+        (distributed.NoWorkers("x"), 4),
+        (distributed.CoordinatorUnreachable("x"), 4),
+        (distributed.JobTimeout("x"), 124),
+        (distributed.PoisonTask("x"), 1),
         (errors.CaseFileError("x", "no"), 2),
         (ConfigError("x"), 2),
         (MISFIT, 2),

@@ -60,7 +60,7 @@ def test_a_folder_is_not_an_input_file(tmp_path):
 @pytest.mark.parametrize(
     ("content", "says"),
     [
-        (b"", "line 1 column 1"),
+        (b"", "not JSON: empty"),
         (b'{"a": 1,\n "b": }', "line 2 column 7"),
         (b"[1, NaN]", "NaN is not a JSON number"),
         (b"[1e999]", "1e999 is too large"),

@@ -12,6 +12,7 @@ from holon_actors.cli.mesh_options import discovery_of
         ("tcp://127.0.0.1:3000, tcp://127.0.0.1:3001", mesh.StaticDiscovery),
         ("zeroconf", mesh.ZeroconfDiscovery),
         ("dns:_holon._tcp.calc.example", mesh.DnsDiscovery),
+        ("dns:_holon._tcp.calc.example?peer=calc", mesh.DnsDiscovery),
         ("etcd:http://127.0.0.1:2379", mesh.EtcdDiscovery),
         ("consul:http://127.0.0.1:8500", mesh.ConsulDiscovery),
     ],

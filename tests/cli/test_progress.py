@@ -69,3 +69,12 @@ async def test_without_colour_when_the_user_wants_none(monkeypatch):
     assert "run" in terminal.getvalue()
     assert "\x1b[3" not in terminal.getvalue()
     assert "\x1b[9" not in terminal.getvalue()
+
+
+async def test_steps_that_are_counted_elsewhere_are_shown_once_their_number_is_known():
+    with redirect_stderr(Terminal()) as terminal, progress_bar("job") as bar:
+        bar.show()
+        bar.update(3, None)
+        bar.update(4, 10)
+    assert "4/10" in terminal.getvalue()
+    assert "3/" not in terminal.getvalue()

@@ -171,7 +171,8 @@ def test_retries_run_a_failed_flow_again(holon, write):
     assert "2 attempts" in ended.err
 
 
-def test_a_flow_that_fails_is_exit_1_with_node_line_and_error(holon, write):
+@pytest.mark.parametrize("isolation", ["auto", "process"])
+def test_a_flow_that_fails_is_exit_1_with_node_line_and_error(holon, write, isolation):
     file = write(
         "fails.py",
         """
@@ -184,7 +185,7 @@ def test_a_flow_that_fails_is_exit_1_with_node_line_and_error(holon, write):
         broken = flow(str.upper) | fetch.fallback(fetch)
         """,
     )
-    ended = holon("run", f"{file}:broken", "--input", '"vega"')
+    ended = holon("run", f"{file}:broken", "--input", '"vega"', "--isolation", isolation)
     assert ended.code == 1
     assert ended.out == ""
     (line,) = ended.err.splitlines()
@@ -436,3 +437,22 @@ def test_the_installed_script_is_this_entry_point():
         pytest.skip(f"holon-actors is not installed here ({PackageNotFoundError.__name__})")
     assert found[0].load() is main
     assert sys.version_info >= (3, 11)
+
+
+def test_a_report_and_a_trace_are_written_to_files(holon, flows_file, tmp_path):
+    page, trace = tmp_path / "run.html", tmp_path / "trace.json"
+    ended = holon(
+        *("run", f"{flows_file}:chain", "--input", '"x"'),
+        *("--report", str(page), "--trace-file", str(trace)),
+    )
+    assert ended.code == 0
+    assert "where the time went" not in ended.err
+    assert "shout" in page.read_text()
+    names = [event["name"] for event in json.loads(trace.read_text())["traceEvents"]]
+    assert "shout" in names
+
+
+def test_a_report_of_another_format_is_refused_before_the_run(holon, flows_file):
+    ended = holon("run", f"{flows_file}:chain", "--input", '"x"', "--report", "run.pdf")
+    assert ended.code == 2
+    assert ".html, .json or .txt" in ended.err

@@ -60,9 +60,9 @@ def test_own_time_is_never_negative_nor_more_than_the_whole(parts):
 def test_the_table_is_a_tree_in_milliseconds():
     lines = timing_table(SPANS).splitlines()
     assert lines[0] == "where the time went"
-    assert lines[1].split() == ["node", "calls", "failed", "total", "ms", "own", "ms"]
-    assert lines[3].split() == ["pipe", "1", "1200.0", "100.0"]
-    assert lines[4].split() == ["[0]", "read", "2", "1", "500.0", "500.0"]
+    assert lines[1].split() == ["node", "calls", "failed", "total", "ms", "own", "ms", "when"]
+    assert lines[3].split() == ["pipe", "1", "1200.0", "100.0", 32 * "█"]
+    assert lines[4].split() == ["[0]", "read", "2", "1", "500.0", "500.0", 14 * "█" + 18 * "·"]
     assert lines[6].startswith("     .a f")
 
 

@@ -48,3 +48,17 @@ def test_a_hopeless_output_is_refused(holon, flows_file, output):
     ended = holon("visualize", f"{flows_file}:chain", "--output", output)
     assert ended.code == 3
     assert "--output" in ended.err
+
+
+def test_an_input_shows_where_the_time_went(holon, flows_file):
+    ended = holon("visualize", f"{flows_file}:chain", "--input", "hi", "--json")
+    assert json.loads(ended.out)["times"][0]["path"] == "pipe"
+    failed = holon("visualize", f"{flows_file}:fail", "--input", "hi")
+    assert failed.code == 0
+    assert "1 failed" in failed.out
+    assert "flow 'fail' failed" in failed.err
+
+
+def test_a_part_of_a_system_is_no_flow_with_an_input(holon):
+    assert holon("visualize", "shop", "--actors", "--input", "5").code == 2
+    assert holon("visualize", "shop", "--mesh", "--group", "g").code == 2

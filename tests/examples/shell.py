@@ -35,6 +35,7 @@ from unittest.mock import patch
 import psutil
 from click.testing import CliRunner
 
+from holon_actors.cli.local_cluster import LocalCluster
 from holon_actors.cli.main import cli
 from tests.examples.pages import REPOSITORY, Block
 
@@ -112,7 +113,9 @@ class Shell:
             time.sleep(0.1)
 
     def close(self) -> None:
-        """Kill the programs that still run."""
+        """Kill the programs that still run, those in the background too."""
+        for folder in (self.folder / "holon" / "clusters").glob("*"):
+            LocalCluster.find(folder.name).stop(0.0)
         for process in self._beside:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)

@@ -32,6 +32,7 @@ def named(block):
     return f"{block.page}[{block.number}]"
 
 
+@pytest.mark.timeout(180)  # an actor system to attach to stays for a minute
 @pytest.mark.parametrize("block", SNIPPETS, ids=named)
 def test_a_snippet_runs(block, monkeypatch):
     # Sync on purpose: a snippet may bring its own event loop.

@@ -9,10 +9,8 @@ from __future__ import annotations
 import asyncio
 import gc
 import itertools
-import os
 import random
 import signal
-import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -24,10 +22,10 @@ import pytest
 from holon_actors import ActorSystem, HolonError, Terminated
 from tests.actors.remote.kit import Watcher, sizes
 from tests.soak.nodes import Disorders, Numbered, Via
+from tests.support.forked_nodes import ForkedNodes, forked_nodes
 from tests.support.soak import SOAK, runs
 from tests.support.waiting import until
 
-ROOT = Path(__file__).parents[2]
 HEARTBEAT_S = 0.2
 NODES = 3
 ASKERS = 8  # per node
@@ -38,11 +36,9 @@ GROWTH_MAX = 32 * 1024 * 1024
 class Nursery:
     """Starts and ends nodes. Each lives at an endpoint of its own, life after life."""
 
-    def __init__(self, process: asyncio.subprocess.Process, folder: Path) -> None:
-        self._process = process
+    def __init__(self, nodes: ForkedNodes, folder: Path) -> None:
+        self.nodes = nodes
         self._folder = folder
-        self._turn = asyncio.Lock()
-        self.lives: dict[str, int] = {}  # the process ids of those that live
 
     def address(self, name: str, actor: str = "desk") -> str:
         return f"holon://{name}@ipc:{quote(self._path(name), safe='')}/user/{actor}"
@@ -51,49 +47,13 @@ class Nursery:
         return str(self._folder / f"{name}.sock")
 
     async def start(self, name: str) -> None:
-        assert self._process.stdin is not None
-        assert self._process.stdout is not None
-        async with self._turn:
-            line = f"{name} ipc://{self._path(name)} {HEARTBEAT_S}\n"
-            self._process.stdin.write(line.encode())
-            self.lives[name] = int(await self._process.stdout.readline())
-
-    def signal(self, name: str, number: int) -> None:
-        os.kill(self.lives[name], number)
-
-    async def gone(self, name: str) -> None:
-        child = self.lives.pop(name)
-        await until(lambda: not psutil.pid_exists(child))
-
-    @property
-    def processes(self) -> list[psutil.Process]:
-        return psutil.Process(self._process.pid).children(recursive=True)
-
-    async def close(self) -> None:
-        for child in self.processes:
-            child.kill()
-        assert self._process.stdin is not None
-        self._process.stdin.close()
-        await self._process.wait()
-        transport: Any = self._process._transport
-        transport.close()
+        await self.nodes.start(name, f"ipc://{self._path(name)}", HEARTBEAT_S)
 
 
 @pytest.fixture
 async def nursery(tmp_path: Path) -> AsyncIterator[Nursery]:
-    process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        str(Path(__file__).with_name("nursery.py")),
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.DEVNULL,
-        env={**os.environ, "PYTHONPATH": f"{ROOT}:{ROOT / 'transports'}"},
-    )
-    nursery = Nursery(process, tmp_path)
-    try:
-        yield nursery
-    finally:
-        await nursery.close()
+    async with forked_nodes(Path(__file__).with_name("nursery.py")) as nodes:
+        yield Nursery(nodes, tmp_path)
 
 
 class Load:
@@ -149,12 +109,12 @@ class Load:
 async def kill(nursery: Nursery, name: str, manner: str, told: list[Any]) -> None:
     """End a node, or its session, in one of three ways; return when the watcher is told of it."""
     if manner == "pause":
-        nursery.signal(name, signal.SIGSTOP)
+        nursery.nodes.signal(name, signal.SIGSTOP)
         await until(lambda: told)
-        nursery.signal(name, signal.SIGCONT)
+        nursery.nodes.signal(name, signal.SIGCONT)
         return
-    nursery.signal(name, signal.SIGKILL if manner == "kill" else signal.SIGTERM)
-    await nursery.gone(name)
+    nursery.nodes.signal(name, signal.SIGKILL if manner == "kill" else signal.SIGTERM)
+    await nursery.nodes.gone(name)
     await until(lambda: told)
     await nursery.start(name)
 
@@ -208,16 +168,16 @@ async def test_nodes_killed_at_random_under_load_leave_nothing_hanging_and_nothi
                 task.cancel()
             await asyncio.gather(*asking, return_exceptions=True)
         assert load.ended > KILLS * NODES
-        assert len(nursery.processes) == NODES
+        assert len(nursery.nodes.processes) == NODES
         fds_after, memory_after = held()
         assert fds_after <= fds + 2 * NODES  # a socket may be between two lives
         assert memory_after - memory < GROWTH_MAX
         for name in names:
-            nursery.signal(name, signal.SIGKILL)
-            await nursery.gone(name)
+            nursery.nodes.signal(name, signal.SIGKILL)
+            await nursery.nodes.gone(name)
         await until(lambda: not any(sizes(system).values()))
     await until(lambda: held()[0] <= fds_before)
-    assert nursery.processes == []
+    assert nursery.nodes.processes == []
 
 
 async def _torment_all(

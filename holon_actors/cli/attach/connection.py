@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from holon_transports import CodecError, Curve, EndpointRefused
 
-from holon_actors.actors import ActorSystem, AskTimeout, NodeUnreachable
+from holon_actors.actors import Actor, ActorSystem, AskTimeout, NodeUnreachable
 from holon_actors.actors.admin import LocalSystem, LoopBlocked, Refused, local_systems
 from holon_actors.actors.admin.framing import read_value, write_value
 from holon_actors.actors.errors import ActorStopped
@@ -24,7 +24,7 @@ from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.reporting import note
 from holon_actors.errors import ConfigError, HolonError
 
-__all__ = ["Access", "Attached", "attached", "linked"]
+__all__ = ["Access", "Attached", "attached", "client_name", "linked", "security_of"]
 
 _ADMIN = "/system/admin"
 _CLIENT = "holon-cli"
@@ -128,7 +128,7 @@ async def attached(target: AttachTarget, access: Access) -> AsyncIterator[Attach
             yield Attached(link, target, access.timeout_s)
         return
     client = ActorSystem(
-        _client_name(access), security=_security(access), insecure=access.insecure, attach=False
+        client_name(access), security=security_of(access), insecure=access.insecure, attach=False
     )
     async with client as system:
         try:
@@ -223,13 +223,14 @@ async def _local_link(system: LocalSystem) -> AsyncIterator[_LocalLink]:
 
 
 class _RemoteLink:
-    def __init__(self, admin: ActorRef[Any], label: str) -> None:
+    def __init__(self, admin: ActorRef[Any], label: str, sender: ActorRef[Any]) -> None:
         self._admin = admin
         self._label = label
+        self._sender = sender  # the node learns by it that nobody waits for an answer any more
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
         try:
-            return await self._admin.ask(request, timeout_s)
+            return await self._admin.ask(request, timeout_s, sender=self._sender)
         except AskTimeout as error:
             raise TimeoutError from error
         except NodeUnreachable as error:
@@ -249,7 +250,7 @@ async def linked(endpoint: str, path: str, access: Access) -> AsyncIterator[Admi
             raise NodeNotReached(target.label, "it does not listen for other systems")
         target = replace(target, local=None, endpoint=endpoint_url(target.local.endpoint))
     client = ActorSystem(
-        _client_name(access), security=_security(access), insecure=access.insecure, attach=False
+        client_name(access), security=security_of(access), insecure=access.insecure, attach=False
     )
     async with client as system:
         yield await _remote_link(system, target, access.timeout_s, path)
@@ -266,7 +267,7 @@ async def _remote_link(
     except NodeUnreachable as error:
         raise _not_reached(target.label, error) from error
     address = Address(name, path, None, endpoint_text(target.endpoint))
-    return _RemoteLink(system.ref(address), target.label)
+    return _RemoteLink(system.ref(address), target.label, system.spawn(Actor))
 
 
 def _not_reached(label: str, error: NodeUnreachable) -> HolonError:
@@ -283,12 +284,13 @@ def _not_reached(label: str, error: NodeUnreachable) -> HolonError:
     return NodeNotReached(label, error.reason)
 
 
-def _client_name(access: Access) -> str:
+def client_name(access: Access) -> str:
     """Return the name of this node. With keys, a system has the name of its key."""
     return _CLIENT if access.key is None else Path(access.key).name.removesuffix(".key_secret")
 
 
-def _security(access: Access) -> Curve | None:
+def security_of(access: Access) -> Curve | None:
+    """Return the keys of this node, if it has some."""
     if access.key is None or access.authorized is None:
         return None
     return Curve(key=access.key, authorized=access.authorized)

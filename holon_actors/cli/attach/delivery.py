@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -16,9 +15,9 @@ from holon_actors.cli.attach.targets import Words, split_words
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format, format_of, parse_text, text_of
 from holon_actors.cli.inputs import read_bytes
-from holon_actors.cli.jsonable import dump_json
 from holon_actors.cli.params import input_format_option, max_input_option
 from holon_actors.cli.reporting import note
+from holon_actors.typed_values.json_values import exact_json
 
 __all__ = ["Message", "deliver", "message_options", "read_message"]
 
@@ -86,16 +85,16 @@ def _message(word: str, form: Format | None, limit: int) -> str:
     form = form or format_of(path) or "json"
     if form == "json":
         return _checked(text, where)
-    document = parse_text(text, where, form)
+    document = parse_text(text, where, form, exact=True)
     for each in document.notes:
         note(f"note: {each}")
-    return dump_json(document.value)
+    return exact_json(document.value)
 
 
 def _checked(text: str, where: str) -> str:
     try:
-        json.loads(text)
-    except (ValueError, RecursionError) as error:
+        parse_text(text, where, "json")
+    except InputRejected as error:
         example = """write '{"type": "Deposit", "amount": 5}', or '"text"', or 5"""
-        raise InputRejected(where, f"not JSON: {error}; {example}") from None
+        raise InputRejected(where, f"{error.reason}; {example}") from None
     return text

@@ -13,7 +13,14 @@ from holon_actors.cli.params import DURATION, debug_option, json_option
 if TYPE_CHECKING:
     from holon_actors.cli.attach.connection import Access
 
-__all__ = ["access_of", "access_options", "node_options", "sort_option", "words_argument"]
+__all__ = [
+    "access_of",
+    "access_options",
+    "node_options",
+    "reach_options",
+    "sort_option",
+    "words_argument",
+]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -26,9 +33,12 @@ def words_argument(metavar: str) -> Callable[[F], F]:
 
 
 def node_options(function: F, timeout_s: float = _TIMEOUT_S) -> F:
-    """Add `--timeout`, the options for keys and `--insecure`, all for `access_of`; `--json`;
-    `--debug`.
-    """
+    """Add the options of `reach_options`, `--json` and `--debug`."""
+    return reach_options(json_option(debug_option(function)), timeout_s)
+
+
+def reach_options(function: F, timeout_s: float = _TIMEOUT_S) -> F:
+    """Add `--timeout`, the options for keys and `--insecure`, all for `access_of`."""
     options = (
         click.option(
             "--timeout",
@@ -51,8 +61,6 @@ def node_options(function: F, timeout_s: float = _TIMEOUT_S) -> F:
         click.option(
             "--insecure", is_flag=True, help="Reach a node on another machine without keys."
         ),
-        json_option,
-        debug_option,
     )
     for option in reversed(options):
         function = option(function)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import shlex
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from importlib import import_module
 
 import click
@@ -20,6 +20,7 @@ from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.reporting import report
 from holon_actors.cli.settings import Settings
+from holon_actors.cli.typed_lines import typed_lines
 
 __all__ = ["LEAVE", "VERBS", "Prompt", "run_verb", "split_line"]
 
@@ -78,7 +79,8 @@ class Prompt:
     def run(self) -> int:
         """Run lines until there are no more. Returns the exit code."""
         interactive = sys.stdin.isatty()
-        for line in self._typed_lines() if interactive else sys.stdin:
+        typed = typed_lines(lambda: self._label, self._completions)
+        for line in typed if interactive else sys.stdin:
             code = self._line(line)
             if code is None:
                 break
@@ -113,19 +115,8 @@ class Prompt:
             return report(error, self._settings)
         return ExitCode.OK
 
-    # --- on a terminal ---
-
-    def _typed_lines(self) -> Iterator[str]:
-        _prepare_readline(self._complete)
-        click.echo("'help' lists the commands, 'quit' leaves", err=True)
-        while True:
-            try:
-                yield input(f"{self._label}> ")
-            except KeyboardInterrupt:
-                click.echo(err=True)
-            except EOFError:
-                click.echo(err=True)
-                return
+    def _completions(self, before: str, text: str) -> list[str]:
+        return _paths(text, self._complete) if before.strip() else _verbs(text)
 
 
 def _help() -> str:
@@ -135,26 +126,6 @@ def _help() -> str:
     lines = [f"  {verb:<12}{COMMANDS[verb]}" for verb in VERBS]
     lines += [f"  {verb:<12}{PROMPT_VERBS[verb]().get_short_help_str(80)}" for verb in PROMPT_VERBS]
     return "\n".join([*lines, "  help, quit", "COMMAND --help says more"])
-
-
-def _prepare_readline(complete: Complete) -> None:
-    """Set up history and completion for `input`, if Python has readline."""
-    try:
-        import readline  # noqa: PLC0415  # changes how input() works, and is not everywhere
-    except ImportError:
-        return
-    found: list[str] = []
-
-    def completer(text: str, state: int) -> str | None:
-        if state == 0:
-            line = readline.get_line_buffer()
-            first = not line[: readline.get_begidx()].strip()
-            found[:] = _verbs(text) if first else _paths(text, complete)
-        return found[state] if state < len(found) else None
-
-    readline.set_completer_delims(" ")
-    readline.set_completer(completer)
-    readline.parse_and_bind("tab: complete")
 
 
 def _verbs(text: str) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any
 
 import click
@@ -11,6 +12,7 @@ import click
 from holon_actors.actors.admin import GetFacts, GetSystemEvents, SystemEventPage
 from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.options import access_options, words_argument
+from holon_actors.cli.attach.pause_commands import PAUSE_VERBS
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, event_text
@@ -74,6 +76,7 @@ def _events(
 
 
 PROMPT_VERBS: dict[str, Callable[[], click.Command]] = {
+    **{name: partial(PAUSE_VERBS.__getitem__, name) for name in PAUSE_VERBS},
     "events": lambda: _events,
     "links": lambda: _facts_command("links", "Show the links to other nodes."),
     "members": lambda: _facts_command("members", "Show the members of the cluster."),

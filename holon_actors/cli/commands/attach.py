@@ -42,8 +42,9 @@ def command(
     """Open a prompt at a running system, or run one COMMAND there.
 
     COMMAND is ls, tree, ps, top, tell, ask, stop, trace or dump, which work as they do without
-    `attach`, or events, links, members, settings or statistics. Without a terminal, commands are
-    read from stdin, and the first that fails ends the prompt with its exit code.
+    `attach`; pause, mailbox, step or resume for one actor; or events, links, members, settings or
+    statistics. Without a terminal, commands are read from stdin, and the first that fails ends the
+    prompt with its exit code.
     """
     endpoint, verb = _split(words)
     access = access_of(timeout, key, authorized, insecure)

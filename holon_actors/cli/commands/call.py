@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import aclosing
+from typing import Any, Literal
+
 import click
 
 from holon_actors.cli.arguments import data_of
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.mesh_client import call_flow
+from holon_actors.cli.mesh_client import call_flow, stream_flow
 from holon_actors.cli.output import render, terminal_width
 from holon_actors.cli.params import input_format_option, max_input_option
 from holon_actors.mesh.messages import CallFlow
+from holon_actors.serving import StreamNeeded
+from holon_actors.typed_values.json_values import exact_json, is_exact, without_marks
 
 __all__ = ["command"]
 
@@ -42,13 +48,35 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Call SERVICE and print the result.
+    """Call SERVICE and print the result, or the items of a generator as they come.
 
     SERVICE is the name of a flow, or NODE/FLOW for that of one node's service.
     """
+    if idempotency_key == "":
+        raise InputRejected("--key", "the key is empty")
     data = data_of(source, max_input, input_format)
-    call = CallFlow(1, service, data, version, access.timeout_s, idempotency_key, route=True)
-    answer = run_interruptible(call_flow(endpoint, call, access))
+    call = CallFlow(
+        1,
+        service,
+        without_marks(data),
+        version,
+        access.timeout_s,
+        idempotency_key,
+        route=True,
+        json=exact_json(data) if is_exact(data) else "",
+    )
     width = None if as_json else terminal_width()
-    form = "json" if as_json else "auto"
-    click.echo(render(answer, form, compact=as_json, terminal_width=width))  # type: ignore[arg-type]
+
+    def show(value: Any) -> None:
+        form: Literal["json", "auto"] = "json" if as_json else "auto"
+        click.echo(render(value, form, compact=as_json, terminal_width=width))
+
+    async def show_items() -> None:
+        async with aclosing(stream_flow(endpoint, call, access)) as items:
+            async for item in items:
+                show(item)
+
+    try:
+        show(run_interruptible(call_flow(endpoint, call, access)))
+    except StreamNeeded:  # it has not begun
+        run_interruptible(show_items())

@@ -16,8 +16,10 @@ from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.jsonable import dump_json
 from holon_actors.cli.mesh_client import describe
+from holon_actors.cli.output import terminal_width
 from holon_actors.cli.params import DURATION
 from holon_actors.cli.table import table_text
+from holon_actors.errors import HolonError
 
 __all__ = ["command"]
 
@@ -44,48 +46,83 @@ def command(
 ) -> None:
     """Show the services of a mesh: endpoints, health, breakers and latencies.
 
-    The numbers are those of the calls that the node at ADDRESS has made or passed on. Without other
-    nodes, they are those of its own flows.
+    The numbers are those of the calls that the node at ADDRESS has made or passed on, and for its
+    own flows those that it has answered.
     """
-    live = count is None and not as_json and sys.stdout.isatty()
-    run_interruptible(_watch(endpoint, interval, count or 1, access, as_json, live))
+    if count is None and not as_json and sys.stdout.isatty():
+        run_interruptible(_watch(endpoint, interval, access), notice="")
+    else:
+        run_interruptible(_print_looks(endpoint, interval, count or 1, access, as_json))
 
 
-async def _watch(
-    endpoint: str, interval: float, count: int, access: Access, as_json: bool, live: bool
-) -> None:
-    if live:
-        with Live(refresh_per_second=4) as screen:
+async def _watch(endpoint: str, interval: float, access: Access) -> None:
+    """Show the mesh until Ctrl-C. A node that was reached once may be started again meanwhile."""
+    shown = _table(await describe(endpoint, access), terminal_width())
+    with Live(refresh_per_second=4) as screen:
+        try:
             while True:
-                screen.update(Text(_table(await describe(endpoint, access))))
+                screen.update(Text(shown))
                 await asyncio.sleep(interval)
+                try:
+                    shown = _table(await describe(endpoint, access), terminal_width())
+                except HolonError as error:
+                    shown = str(error)
+        except asyncio.CancelledError:
+            return  # Ctrl-C is how it ends
+
+
+async def _print_looks(
+    endpoint: str, interval: float, count: int, access: Access, as_json: bool
+) -> None:
     for look in range(count):
         if look:
             await asyncio.sleep(interval)
-        found = await describe(endpoint, access)
+        found = await describe(endpoint, access, schemas=as_json)
         click.echo(dump_json(found) if as_json else _table(found))
 
 
-def _table(found: dict[str, Any]) -> str:
-    return table_text(list(_rows(found)), of="services")
+def _table(found: dict[str, Any], width: int | None = None) -> str:
+    rows = list(_rows(found))
+    if not any(row["version"] for row in rows):
+        for row in rows:
+            del row["version"]
+    return table_text(rows, of="services", width=width)
 
 
 def _rows(found: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield a row for each endpoint, or for each flow if the node knows no other nodes."""
+    """Yield a row for each endpoint. Last come the node's own flows, with the calls that it has
+    answered.
+    """
     for service in found["services"]:
-        measured = {name: service[name] for name in ("calls", "p50", "p99")}
+        measured = _measured(service)  # of the service, so only the first of its rows has them
         for endpoint in service["endpoints"]:
-            shown = ("instance", "address", "health", "in_flight")
-            yield {
-                "service": service["name"],
-                **{name: endpoint[name] for name in shown},
-                **measured,
-            }
-    if not found["services"]:
-        for flow in found["flows"]:
-            yield {
-                "service": flow["name"],
-                "instance": found["instance"],
-                "health": "ok" if found["ready"] else "draining",
-                **{name: flow[name] for name in ("in_flight", "calls", "p50", "p99")},
-            }
+            if endpoint["instance"] != found["instance"]:
+                versions = endpoint["versions"]
+                yield _row(service["name"], versions, endpoint, endpoint["health"]) | measured
+                measured = {}
+    for name, flow in {flow["name"]: flow for flow in found["flows"]}.items():
+        versions = [each["version"] for each in found["flows"] if each["name"] == name]
+        health = "ok" if found["ready"] else "draining"
+        yield _row(name, versions, found | flow, health) | _measured(flow)
+
+
+def _row(
+    service: str, versions: list[str | None], endpoint: dict[str, Any], health: str
+) -> dict[str, Any]:
+    return {
+        "service": service,
+        "version": ", ".join(version for version in versions if version is not None),
+        "instance": endpoint["instance"],
+        "address": endpoint["address"],
+        "health": health,
+        "in flight": endpoint["in_flight"],
+    }
+
+
+def _measured(counted: dict[str, Any]) -> dict[str, Any]:
+    calls = counted["calls"]
+    return {
+        "calls": calls,
+        "p50 ms": 1_000 * counted["p50"] if calls else None,
+        "p99 ms": 1_000 * counted["p99"] if calls else None,
+    }

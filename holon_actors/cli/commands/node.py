@@ -3,18 +3,33 @@
 from __future__ import annotations
 
 import json
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from pathlib import PurePath
 from typing import Any
 
 import click
+from holon_transports import EndpointRefused
 
-from holon_actors.cli.loading import load_all
+from holon_actors.actors import InvalidAddress
+from holon_actors.cli.configuration import strongest
+from holon_actors.cli.kept_answers import store_of
 from holon_actors.cli.mesh_options import curve_of, discovery_of, node_options
-from holon_actors.cli.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.served_flows import flows_to_serve
+from holon_actors.cli.serving import SERVING, ServingOptions, serve, serving_options
+from holon_actors.flows import Flow
 from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
+from holon_actors.serving import IdempotencyStore
 
-__all__ = ["command", "node_options", "serve_node"]
+__all__ = [
+    "command",
+    "kept_answers",
+    "make_node",
+    "node_options",
+    "refusals_of_node",
+    "serve_node",
+]
 
 
 @click.command(name="node")
@@ -36,8 +51,9 @@ def command(target: str, as_json: bool, **options: Any) -> None:
     serve_node(target, as_json=as_json, **options)
 
 
-def serve_node(
+def make_node(
     target: str,
+    flows: list[Flow[Any, Any]],
     *,
     port: int | None,
     bind: str | None,
@@ -51,38 +67,85 @@ def serve_node(
     discovery: str | None,
     max_concurrency: int,
     drain_delay: float | None,
-    as_json: bool,
-    port_option: str = "--port",
-    **serving: Any,
-) -> None:
+    engine: Engine | None = None,
+    store: IdempotencyStore | None = None,
+) -> MeshNode:
+    """Return the node that the options describe."""
+    where = strongest(click.get_current_context(), "port", "bind")
+    return MeshNode(
+        service_name(target, name),
+        port=port if "port" in where else None,
+        bind=bind if "bind" in where else None,
+        instance=instance,
+        flows=flows,
+        engine=engine or Engine(max_concurrency=max_concurrency, queue_size=max_concurrency),
+        discovery=discovery_of(discovery),
+        drain_delay=drain_delay or 0.0,
+        advertise=advertise,
+        security=curve_of(key, authorized),
+        insecure=insecure,
+        heartbeat=heartbeat,
+        idempotency_store=store,
+    )
+
+
+def kept_answers(
+    target: str, members: dict[str, str] | str | None, options: dict[str, Any]
+) -> AbstractAsyncContextManager[IdempotencyStore | None]:
+    """Return the connection to `--idempotency-store`, with the name and keys of the node."""
+    service = service_name(target, options["name"])
+    security = curve_of(options["key"], options["authorized"])
+    return store_of(members, service, security, insecure=options["insecure"])
+
+
+def service_name(target: str, name: str | None) -> str:
+    """Return the name of a service: by default that of its file."""
+    return name or PurePath(target.partition(":")[0]).stem
+
+
+def serve_node(target: str, *, as_json: bool, port_option: str = "--port", **options: Any) -> None:
     """Run a node until a signal comes. `port_option` is what the command calls its port."""
-    if (port is None) == (bind is None):
+    serving = ServingOptions(**{name: options.pop(name) for name in SERVING})
+    where = strongest(click.get_current_context(), "port", "bind")
+    if len(where) != 1:
         raise click.UsageError(f"either {port_option} or --bind")
-    flows = load_all(target)
-    service = name or PurePath(target.partition(":")[0]).stem
+    flows = flows_to_serve(target)
+    names = sorted({flow.meta.name for flow in flows})
+    service = service_name(target, options["name"])
+    members = options.pop("store_members")
 
-    def make() -> MeshNode:
-        return MeshNode(
-            service,
-            port=port,
-            bind=bind,
-            instance=instance,
-            flows=flows,
-            engine=Engine(max_concurrency=max_concurrency, queue_size=max_concurrency),
-            discovery=discovery_of(discovery),
-            drain_delay=drain_delay or 0.0,
-            advertise=advertise,
-            security=curve_of(key, authorized),
-            insecure=insecure,
-            heartbeat=heartbeat,
-        )
+    @asynccontextmanager
+    async def make() -> AsyncIterator[MeshNode]:
+        async with (
+            kept_answers(target, members, options) as store,
+            make_node(target, flows, store=store, **options) as node,
+        ):
+            yield node
 
-    def announce(node: MeshNode) -> None:
+    def announce(node: MeshNode, health: str | None) -> None:
         if as_json:
             known = node.describe()
             found = {"node": known["node"], "instance": node.instance, "address": node.endpoint}
-            click.echo(json.dumps({**found, "flows": sorted(flows)}))
+            more = {} if health is None else {"health": health}
+            click.echo(json.dumps({**found, "flows": names, **more}))
         else:
-            click.echo(f"{service} serves {', '.join(sorted(flows))} at {node.endpoint}")
+            click.echo(f"{service} serves {', '.join(names)} at {node.endpoint}")
+            if health is not None:
+                click.echo(f"health is told at {health}")
 
-    serve(make, ServingOptions(**serving), announce)
+    with refusals_of_node():
+        serve(make, serving, announce)
+
+
+@contextmanager
+def refusals_of_node() -> Iterator[None]:
+    """Turn what a node refuses into errors that name the options."""
+    try:
+        yield
+    except EndpointRefused as error:
+        if not error.reason.startswith("beyond"):
+            raise  # a port that needs a privilege
+        text = f"{error.endpoint}: beyond this machine only with --security and --authorized"
+        raise click.UsageError(f"{text}, or with --insecure") from error
+    except InvalidAddress as error:  # of --name
+        raise click.UsageError(str(error)) from error

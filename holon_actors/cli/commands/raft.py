@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from dataclasses import asdict
 from functools import partial
-from typing import Any
 
 import click
 
 from holon_actors.actors.remote.endpoints import absolute_url
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options, words_argument
+from holon_actors.cli.command_group import CommandGroup
 from holon_actors.cli.commands.raft_member import MemberAddress, run_at_leader, run_on_member
-from holon_actors.cli.commands.raft_views import log_rows, member_rows, status_text
-from holon_actors.cli.errors import CommandMissing
+from holon_actors.cli.commands.raft_views import (
+    log_rows,
+    member_rows,
+    status_text,
+    without_type,
+)
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.jsonable import dump_json
 from holon_actors.cli.output import terminal_width
@@ -37,17 +41,9 @@ Words = tuple[str, ...]
 _patient_access_options = partial(access_options, timeout_s=30.0)
 
 
-class _Group(click.Group):
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        # Versions of click before 8.2 print the help to stdout, as if all were well.
-        if not args and not ctx.resilient_parsing:
-            raise CommandMissing(ctx.get_help(), ctx)
-        return super().parse_args(ctx, args)
-
-
 @click.group(
     name="raft",
-    cls=_Group,
+    cls=CommandGroup,
     epilog="Each COMMAND has --json and --debug, and all but force-new-group have --timeout and the"
     " options for keys: see its --help.",
 )
@@ -72,7 +68,7 @@ def _status(words: Words, access: Access, as_json: bool) -> None:
     async def look(member: MemberAddress) -> None:
         status = await member.ask(Describe())
         if as_json:
-            click.echo(dump_json(_without_type(status)))
+            click.echo(dump_json(without_type(status)))
             return
         click.echo(status_text(status))
         click.echo(table_text(member_rows(status), of="members", width=terminal_width()))
@@ -95,8 +91,7 @@ def _members(words: Words, access: Access, as_json: bool) -> None:
         if as_json:
             leader = status["leader"]
             members = [
-                _without_type(each) | {"leads": each["name"] == leader}
-                for each in status["members"]
+                without_type(each) | {"leads": each["name"] == leader} for each in status["members"]
             ]
             click.echo(dump_json(members))
         else:
@@ -122,7 +117,7 @@ def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
     async def look(member: MemberAddress) -> None:
         lines = await member.ask(ReadLog(last))
         if as_json:
-            click.echo(dump_json([_without_type(line) for line in lines]))
+            click.echo(dump_json([without_type(line) for line in lines]))
         else:
             click.echo(table_text(log_rows(lines), of="entries", width=terminal_width()))
 
@@ -241,16 +236,3 @@ def _report_done(group: str, as_json: bool) -> None:
         click.echo(dump_json({"group": group, "done": True}))
     else:
         note("done")
-
-
-def _without_type(answer: dict[str, Any]) -> dict[str, Any]:
-    """Return an answer without the class names of Holon's own messages, recursively."""
-    return {
-        name: [_without_type(each) for each in value] if _is_list(value) else value
-        for name, value in answer.items()
-        if name != "type"
-    }
-
-
-def _is_list(value: Any) -> bool:
-    return isinstance(value, list) and all(isinstance(each, dict) for each in value)

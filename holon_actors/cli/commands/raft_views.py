@@ -6,7 +6,7 @@ from typing import Any
 
 from holon_actors.cli.reporting import visible
 
-__all__ = ["log_rows", "member_rows", "status_text"]
+__all__ = ["log_rows", "member_rows", "status_text", "without_type"]
 
 _TEXT_MAX = 100
 
@@ -67,3 +67,16 @@ def log_rows(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 def _short(text: str) -> str:
     return text if len(text) <= _TEXT_MAX else f"{text[: _TEXT_MAX - 3]}..."
+
+
+def without_type(answer: dict[str, Any]) -> dict[str, Any]:
+    """Return an answer without the class names of Holon's own messages, recursively."""
+    return {
+        name: [without_type(each) for each in value] if _is_list(value) else value
+        for name, value in answer.items()
+        if name != "type"
+    }
+
+
+def _is_list(value: Any) -> bool:
+    return isinstance(value, list) and all(isinstance(each, dict) for each in value)

@@ -6,16 +6,15 @@ from typing import Any, get_args
 
 import click
 
-from holon_actors.cli.arguments import FlowInput
+from holon_actors.cli.cluster_options import JobTarget, elsewhere_options
 from holon_actors.cli.deadline import load_limit
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.execution import FinishedRun, RunOptions, make_engine, run_flow
 from holon_actors.cli.formats import Format
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.loading import input_when_none_given, load_one
+from holon_actors.cli.loading import load_one
 from holon_actors.cli.logs import readable_logs
-from holon_actors.cli.named_values import read_values
 from holon_actors.cli.output import Format as OutputFormat
 from holon_actors.cli.output import (
     check_writable,
@@ -28,6 +27,7 @@ from holon_actors.cli.params import (
     debug_option,
     flow_argument,
     input_format_option,
+    input_option,
     json_option,
     max_input_option,
     plan_options,
@@ -35,21 +35,23 @@ from holon_actors.cli.params import (
 )
 from holon_actors.cli.progress import progress_bar
 from holon_actors.cli.reporting import note
+from holon_actors.cli.run_files import RunFiles, run_files_options
+from holon_actors.cli.run_input import input_of
+from holon_actors.cli.served_flows import flow_to_call
 from holon_actors.flows import Flow
-from holon_actors.flows.json_input import UnknownKey
 from holon_actors.runtime import Span
 
 __all__ = ["command"]
 
+_OF_THIS_PROCESS = frozenset(
+    {"cpu", "isolation", "max_concurrency", "memory", "report", "retries", "trace", "trace_file"}
+)
+
 
 @click.command(name="run")
 @flow_argument
-@click.option(
-    "--input",
-    "sources",
-    metavar="VALUE",
-    multiple=True,
-    help="The input: a file, - for stdin, NAME=VALUE for a parameter (several times), JSON, or "
+@input_option(
+    "The input: a file, - for stdin, NAME=VALUE for a parameter (several times), JSON, or "
     "plain text. Without it, parameters keep their defaults.",
 )
 @input_format_option
@@ -63,8 +65,10 @@ __all__ = ["command"]
 @click.option("--output", metavar="FILE", help="Write the result to FILE instead of stdout.")
 @plan_options
 @click.option("--trace", is_flag=True, help="Show where the time went, per node, on stderr.")
+@run_files_options
 @max_input_option("input")
 @timeout_option
+@elsewhere_options
 @json_option
 @debug_option
 def command(
@@ -74,8 +78,11 @@ def command(
     form: OutputFormat,
     output: str | None,
     trace: bool,
+    report: str | None,
+    trace_file: str | None,
     max_input: int,
     timeout: float | None,
+    cluster: JobTarget | None,
     as_json: bool,
     **limits: Any,
 ) -> None:
@@ -86,23 +93,29 @@ def command(
     """
     if as_json and form == "table":
         raise click.UsageError("--json and --format table exclude each other")
+    if cluster is not None:
+        _check_elsewhere()
     check_writable(output)
+    files = RunFiles(report, trace_file)
+    files.check()
     with load_limit(f"loading {target!r}", timeout):
         flow = load_one(target)
-    if not sources:
-        value = input_when_none_given(flow)
+    value = input_of(flow, sources, max_input, input_format, as_json=as_json)
+    plan = RunOptions(trace=trace or report is not None, timeout_s=timeout, **limits)
+    if cluster is None:
+        running = _run(flow, value, plan, files)
     else:
-        fitted, notes = read_values(FlowInput(flow, max_input, input_format), sources)
-        value = fitted.value
-        _show_notes(notes, as_json)
-        _warn(fitted.unknown_keys, as_json)
-    plan = RunOptions(trace=trace, timeout_s=timeout, **limits)
+        from holon_actors.cli.cluster_client import run_on  # noqa: PLC0415  # only with --on
+
+        running = run_on(cluster, flow_to_call(target), value, timeout)
 
     try:
         with data_only_stdout(), readable_logs():
-            run = run_interruptible(_run(flow, value, plan))
+            run = run_interruptible(running)
     except (FlowFailed, FlowTimedOut) as error:
-        _show_times(error.spans, as_json)
+        files.write_report(flow.meta.name, error)
+        if trace:
+            _show_times(error.spans, as_json)
         raise
 
     width = None if output else terminal_width()
@@ -110,34 +123,27 @@ def command(
     keep_bytes = output is not None
     text = render(run.result, chosen, compact=as_json, terminal_width=width, keep_bytes=keep_bytes)
     emit(text, output)
-    _show_times(run.spans, as_json)
+    files.write_report(flow.meta.name, run)
+    if trace:
+        _show_times(run.spans, as_json)
     if not as_json:
         attempts = "" if run.attempts == 1 else f", {run.attempts} attempts"
         note(f"{flow.meta.name} finished in {run.duration_s:.3f}s{attempts}")
 
 
-async def _run(flow: Flow[Any, Any], value: Any, plan: RunOptions) -> FinishedRun:
+async def _run(flow: Flow[Any, Any], value: Any, plan: RunOptions, files: RunFiles) -> FinishedRun:
     async with make_engine(plan) as engine:
-        with progress_bar(flow.meta.name):
+        with files.recording(engine), progress_bar(flow.meta.name):
             return await run_flow(engine, flow, value, plan)
 
 
-def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
-    """Tell on stderr how unclear parts of the input were read."""
-    if notes and as_json:
-        click.echo(dump_json({"notes": notes}), err=True)
-    elif notes:
-        for each in notes:
-            note(f"note: {each}")
-
-
-def _warn(unknown: tuple[UnknownKey, ...], as_json: bool) -> None:
-    """Name the keys of the input that no field takes, on stderr."""
-    if unknown and as_json:
-        click.echo(dump_json({"unknown_keys": unknown}), err=True)
-    elif unknown:
-        for key in unknown:
-            note(f"warning: {key}")
+def _check_elsewhere() -> None:
+    """Refuse options that are for runs in this process. Raises UsageError."""
+    ctx = click.get_current_context()
+    given = click.core.ParameterSource.COMMANDLINE
+    for option in ctx.command.params:
+        if option.name in _OF_THIS_PROCESS and ctx.get_parameter_source(option.name) is given:
+            raise click.UsageError(f"{option.opts[0]} and --on exclude each other")
 
 
 def _show_times(spans: tuple[Span, ...], as_json: bool) -> None:

@@ -1,17 +1,22 @@
-"""`holon visualize`: draw a flow's graph as text or as a picture."""
+"""`holon visualize`: draw a flow or a part of a running system, as text or as a picture."""
 
 from __future__ import annotations
 
-from typing import get_args
+from collections.abc import Callable
+from typing import Any, get_args
 
 import click
 
+from holon_actors.cli.attach.connection import Access
+from holon_actors.cli.attach.options import access_of, node_options
 from holon_actors.cli.loading import load_one
 from holon_actors.cli.output import check_writable, emit
-from holon_actors.cli.params import debug_option, flow_argument, json_option
-from holon_actors.viz.graph import Format, visualize
+from holon_actors.cli.params import flow_argument, input_option
+from holon_actors.viz.graph import Format, render, visualize
 
 __all__ = ["command"]
+
+Words = tuple[str, ...]
 
 
 @click.command(name="visualize")
@@ -23,15 +28,59 @@ __all__ = ["command"]
     help="What to write; svg needs Graphviz.  [default: dot]",
 )
 @click.option("--output", metavar="FILE", help="Write to FILE instead of stdout.")
-@json_option
-@debug_option
-def command(target: str, form: Format | None, output: str | None, as_json: bool) -> None:
+@input_option(
+    "Run the flow on this input, as `holon run` does, and show where the time went.",
+)
+@click.option("--actors", "part", flag_value="actors", help="Draw the actors of a system.")
+@click.option("--mesh", "part", flag_value="mesh", help="Draw the mesh that a node sees.")
+@click.option("--raft", "part", flag_value="raft", help="Draw the Raft group of a member.")
+@click.option("--group", metavar="GROUP", help="With --raft: this group, if there are several.")
+@node_options
+def command(
+    target: str,
+    form: Format | None,
+    output: str | None,
+    sources: Words,
+    part: str | None,
+    group: str | None,
+    timeout: float | None,
+    key: str | None,
+    authorized: str | None,
+    insecure: bool,
+    as_json: bool,
+) -> None:
     """Draw a flow's graph as DOT, Mermaid, JSON or SVG.
 
-    The file is imported; its flows are not run.
+    The file is imported; its flows are not run, unless there is an --input. With --actors, --mesh
+    or --raft, give the ENDPOINT of a running system instead of a file.
     """
     if as_json and form not in (None, "json"):
         raise click.UsageError(f"--json and --format {form} exclude each other")
+    if part is not None and sources:
+        raise click.UsageError(f"--{part} and --input exclude each other")
+    if group is not None and part != "raft":
+        raise click.UsageError("--group belongs to --raft")
     check_writable(output)
+    chosen: Format = "json" if as_json else form or "dot"
+    if part is None:
+        emit(_flow(target, sources, chosen, timeout, as_json), output)
+        return
+    from holon_actors.cli import system_pictures  # noqa: PLC0415  # loads the mesh and Raft
+
+    parts: dict[str, Callable[[Words, Access], tuple[Any, Any]]] = {
+        "actors": system_pictures.actors,
+        "mesh": system_pictures.mesh,
+        "raft": system_pictures.raft,
+    }
+    access = access_of(timeout, key, authorized, insecure)
+    words = (target,) if group is None else (target, group)
+    emit(render(*parts[part](words, access), chosen), output)
+
+
+def _flow(target: str, sources: Words, form: Format, timeout_s: float | None, as_json: bool) -> str:
     flow = load_one(target)
-    emit(visualize(flow, "json" if as_json else form or "dot"), output)
+    if not sources:
+        return visualize(flow, form)
+    from holon_actors.cli.traced_run import spans_of  # noqa: PLC0415  # loads the engine
+
+    return visualize(flow, form, trace=spans_of(flow, sources, timeout_s, as_json))

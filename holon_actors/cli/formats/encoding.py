@@ -17,6 +17,16 @@ _GZIP = b"\x1f\x8b"
 _GZIP_FORMAT = 31  # of zlib's `wbits`: the largest window, with gzip's header
 _UTF_8_HINT = "save it as UTF-8"
 
+# What begins like this is no text.
+_OTHER_FILES = {
+    b"PK\x03\x04": "it is an archive, or a workbook to save as CSV",
+    b"\xd0\xcf\x11\xe0": "it is an old workbook; save it as CSV",
+    b"BZh": "it is compressed with bzip2; gzip can be read",
+    b"\xfd7zXZ": "it is compressed with xz; gzip can be read",
+    b"(\xb5/\xfd": "it is compressed with zstd; gzip can be read",
+    b"PAR1": "it is a Parquet file; save it as CSV or JSON Lines",
+}
+
 
 def too_large(where: str, limit: int) -> InputRejected:
     """Return the error for content of more than `limit` bytes."""
@@ -60,12 +70,18 @@ def decode_text(content: bytes, where: str) -> str:
         name = "UTF-8" if encoding == "utf-8" else "UTF-16"
         found = f" (byte 0x{content[error.start]:02X})" if encoding == "utf-8" else ""
         place = _place(before, len(before))
-        raise InputRejected(where, f"not {name} at {place}{found}: {_UTF_8_HINT}") from error
+        raise InputRejected(where, f"not {name} at {place}{found}: {_hint(content)}") from error
     text = text.lstrip("\ufeff")
     nul = text.find("\0")
     if nul >= 0:
-        raise InputRejected(where, f"a NUL character at {_place(text, nul)}: {_UTF_8_HINT}")
+        raise InputRejected(where, f"a NUL character at {_place(text, nul)}: {_hint(content)}")
     return text
+
+
+def _hint(content: bytes) -> str:
+    """Return what to do with content that is not text in a known encoding."""
+    found = (hint for start, hint in _OTHER_FILES.items() if content.startswith(start))
+    return next(found, _UTF_8_HINT)
 
 
 def _encoding_of(content: bytes, where: str) -> str:

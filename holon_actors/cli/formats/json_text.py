@@ -12,9 +12,17 @@ from collections.abc import Callable
 from typing import Any, NoReturn
 
 from holon_actors.cli.errors import InputRejected
-from holon_actors.flows.json_values import mark_bytes, read_float
+from holon_actors.typed_values.json_values import mark_bytes, read_float
 
 __all__ = ["number_reader", "parse_json", "parse_json_lines"]
+
+# What people and other programs write that is not JSON, and what to tell them.
+_HINTS = {
+    ("//", "/*", "#"): "JSON has no comments",
+    ("'", "\u2018", "\u2019", "\u201c", "\u201d"): 'texts are in "straight double quotes"',
+    ("True", "False", "None"): "write true, false or null",
+    ("```",): "leave out the lines with ```",
+}
 
 
 def parse_json(text: str, where: str, *, exact: bool = False) -> Any:
@@ -63,16 +71,26 @@ def _decoder(*, exact: bool) -> json.JSONDecoder:
 
 def _parse(text: str, where: str, decoder: json.JSONDecoder, line: int | None) -> Any:
     what = "JSON" if line is None else "JSON Lines"
+    if not text.strip():
+        raise InputRejected(where, f"not {what}: empty")
     try:
         return decoder.decode(text)
     except json.JSONDecodeError as error:
         place = f"line {line or error.lineno} column {error.colno}"
         several = line is None and error.lineno > 1 and error.msg == "Extra data"
-        hint = "; a value on each line is the format jsonl" if several else ""
+        hint = "; a value on each line is the format jsonl" if several else _hint(text, error.pos)
         raise InputRejected(where, f"not {what}: {error.msg} at {place}{hint}") from error
     except ValueError as error:
         at = "" if line is None else f" at line {line}"
         raise InputRejected(where, f"not {what}: {error}{at}") from error
+
+
+def _hint(text: str, place: int) -> str:
+    """Return what to write instead of the text at `place`, or nothing if it is not known."""
+    found = text[place : place + 10]
+    if found[:1] in ("]", "}") and text[:place].rstrip().endswith(","):
+        return "; the comma before it is too many"
+    return next((f"; {hint}" for starts, hint in _HINTS.items() if found.startswith(starts)), "")
 
 
 def _shortened(text: str) -> str:

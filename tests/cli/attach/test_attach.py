@@ -64,6 +64,49 @@ def test_events_are_told_with_their_tracebacks(holon, bank):
     assert "  ValueError: no money" in out.splitlines()
 
 
+def test_an_actor_is_paused_and_stepped_through(holon, bank):
+    script = """
+        pause /user/ada --for 1min
+        tell /user/ada {"type": "Deposit", "amount": 5}
+        tell /user/ada '"fail"'
+        mailbox /user/ada --count 1
+        step /user/ada
+        step /user/ada
+        step /user/ada
+        resume /user/ada
+        ask /user/ada {"type": "Balance"}
+    """
+    ended = holon("attach", "bank", stdin=script)
+    assert (ended.code, ended.out.splitlines()) == (
+        0,
+        [
+            "/user/ada is paused: 0 unread",
+            "/user/ada is paused: 2 unread",
+            "tell Deposit(amount=5) from -",
+            "Deposit(amount=5): handled, 1 left",
+            "'fail': failed ValueError: no money, 0 left",
+            "no unread messages",
+            "0",
+        ],
+    )
+
+
+def test_a_mailbox_for_machines_has_the_whole_messages(holon, bank):
+    assert json.loads(holon("attach", "bank", "pause", "/user/ada", "--json").out)["paused"]
+    holon("tell", "bank", "/user/ada", '{"type": "Deposit", "amount": 5}')
+    (row,) = json.loads(holon("ps", "bank", "--json", "--limit", "1").out)
+    assert row["state"] == "paused"
+    page = json.loads(holon("attach", "bank", "mailbox", "/user/ada", "--json").out)
+    (unread,) = page["messages"]
+    assert unread["content"]["amount"] == 5
+    step = json.loads(holon("attach", "bank", "step", "/user/ada", "--json").out)
+    assert step == {"message": "Deposit(amount=5)", "outcome": "handled", "left": 0}
+    resumed = holon("attach", "bank", "resume", "/user/ada", "--json").out
+    assert json.loads(resumed) == {"resumed": "/user/ada"}
+    assert holon("attach", "bank", "step", "/user/ada").code == 2
+    assert holon("attach", "bank", "pause").code == 2
+
+
 def test_help_lists_what_there_is(holon, bank):
     out = holon("attach", stdin="help\n").out
     for verb in ("ls", "trace", "dump", "events", "members"):

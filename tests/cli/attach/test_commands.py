@@ -111,12 +111,15 @@ def test_tell_and_ask(holon, bank):
 def test_a_message_may_be_a_file_in_any_format(holon, bank, tmp_path):
     (tmp_path / "deposit.json").write_bytes('{"type": "Deposit", "amount": 5}'.encode("utf-16"))
     (tmp_path / "balance.toml").write_text('type = "Balance"\n')
+    (tmp_path / "price.yaml").write_text("price: 0.10\n")
     (tmp_path / "rows.csv").write_text("name;price\nbolt;1,5\n")
     assert holon("tell", "/user/ada", "@deposit.json").code == 0
     assert holon("ask", "/user/ada", "@balance.toml").out == "5\n"
     assert json.loads(holon("ask", "/user/ada", "@rows.csv").out) == [
         {"name": "bolt", "price": "1,5"}
     ]
+    assert json.loads(holon("ask", "/user/ada", "@price.yaml").out) == {"price": 0.1}
+    assert "1e400 is too large" in holon("tell", "/user/ada", "1e400").err
     told = holon("ask", "/user/ada", "-", "--input-format", "jsonl", "--json", stdin="1\n2\n")
     assert told.out == "[1, 2]\n"
     limited = holon("ask", "/user/ada", "-", "--max-input", "2B", stdin="123")
@@ -150,7 +153,7 @@ def test_a_message_may_be_a_file_in_any_format(holon, bank, tmp_path):
         (["ps", "ipc:///tmp/holon-nobody-here.sock", "--timeout", "200ms"], 4, "no answer"),
         (["ps", "tcp://"], 2, "tcp://"),
         (["ps", "tcp://127.0.0.1:x"], 2, "127.0.0.1:x"),
-        (["ps", "tcp://10.255.0.1:7400"], 2, "insecure"),
+        (["ps", "tcp://0.0.0.0:7400"], 2, "insecure"),
         (["ps", "--timeout", "0s"], 2, "timeout"),
         (["ps", "--security", "x.key_secret"], 2, "--authorized"),
         (["ls", "bank", "/user", "more"], 2, "'more'"),
@@ -223,3 +226,12 @@ def test_a_node_with_a_blocked_loop_is_seen_by_its_endpoint_too(holon, run_syste
     ended = holon("ps", running.url, "--timeout", "500ms")
     assert ended.code == 0
     assert "by /user/hog handling str" in ended.out
+
+
+def test_the_supervision_tree_is_drawn(holon, bank):
+    text = holon("visualize", "--actors", "bank", "--format", "mermaid").out
+    assert 'n0["bank"]' in text
+    assert 'n2["ada<br/>Account"]' in text
+    assert "n1 --> n2" in text
+    rows = json.loads(holon("visualize", "--actors", "bank", "--json").out)
+    assert rows[0]["path"] == "/user/ada"

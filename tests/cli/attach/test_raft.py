@@ -124,6 +124,9 @@ def test_status_shows_a_member_and_the_others_as_it_knows_them(holon, member_sys
     found = json.loads(holon("raft", "status", "a", "bank", "--json").out)
     assert (found["term"], found["leader"], found["members"][2]["match"]) == (7, "a", -1)
     assert "type" not in str(found)
+    drawn = holon("visualize", "--raft", "a", "--group", "bank", "--format", "mermaid").out
+    assert 'n0 -->|"snapshot"| n2' in drawn
+    assert json.loads(holon("visualize", "--raft", "a", "--json").out) == found
 
 
 def test_a_member_that_knows_of_no_leader_or_is_between_two_sets_says_so(holon, member_system):

@@ -1,5 +1,6 @@
 """Formats and encodings of documents."""
 
+import bz2
 import gzip
 import json
 
@@ -51,6 +52,8 @@ def test_unicode_is_read_with_and_without_a_byte_order_mark(encoding):
         ("[1]".encode("utf-32"), "UTF-32: save it as UTF-8"),
         ('"Köln"'.encode("utf-16")[:-1], "not UTF-16 at line 1 column 6"),
         (b'[1,\n"\0"]', "NUL character at line 2 column 2"),
+        (b"PK\x03\x04\x14\0\0\0", "a workbook to save as CSV"),
+        (bz2.compress(b"[1]"), "compressed with bzip2; gzip can be read"),
     ],
 )
 def test_other_encodings_are_refused_with_place_and_remedy(content, says):
@@ -98,6 +101,24 @@ def test_a_file_without_json_lines_is_an_empty_list_with_a_note():
 def test_json_lines_in_a_json_file_are_refused_with_the_right_format():
     with pytest.raises(InputRejected, match=r"Extra data at line 2 .*is the format jsonl"):
         read(b'{"a": 1}\n{"a": 2}')
+
+
+@pytest.mark.parametrize(
+    ("text", "says"),
+    [
+        (" \n", "not JSON: empty"),
+        ('{"a": 1,\n}', "comma"),  # Python 3.13 says so by itself
+        ("// exported today\n[1]", "line 1 column 1; JSON has no comments"),
+        ("{'a': 1}", 'line 1 column 2; texts are in "straight double quotes"'),
+        ("{\u201ca\u201d: 1}", 'texts are in "straight double quotes"'),
+        ("[1, None]", "line 1 column 5; write true, false or null"),
+        ("```json\n[1]\n```", "leave out the lines with ```"),
+    ],
+)
+def test_what_is_nearly_json_is_refused_with_a_hint(text, says):
+    with pytest.raises(InputRejected) as caught:
+        read(text.encode())
+    assert says in caught.value.reason
 
 
 def test_toml_has_dates_as_json_has_them():

@@ -1,0 +1,115 @@
+"""Carries the input and the results of a map between a thread that blocks and the event loop.
+
+The input is read in the caller's thread, where it may block, and where a database cursor may be
+bound to. Whatever crosses goes in groups: each crossing takes longer than a short task.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
+from queue import SimpleQueue
+from typing import Any
+
+from holon_actors.blocking._loop import Loop
+
+__all__ = ["exchanged"]
+
+_INPUT_MOST = 1_000
+_INPUT_S = 0.01  # a slow source gives single items
+_RESULTS_MOST = 1_000  # that wait for the caller
+
+Mapped = Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
+
+
+def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
+    """Yield the results of `begin(source)`, which runs on the loop. The source has the items."""
+    exchange = _Exchange(begin)
+    source = iter(items)
+    loop.call(exchange.start)
+    try:
+        while (event := exchange.events.get()) is not exchange.ended:
+            if event is exchange.input_wanted:
+                loop.call(exchange.supply, _next_items(source))
+            else:
+                yield from loop.call(exchange.take)
+        yield from loop.run(exchange.finish())
+    finally:
+        if not loop.closed:
+            loop.run(exchange.stop())
+
+
+def _next_items(source: Iterator[Any]) -> list[Any]:
+    """Return some items, or none at the end."""
+    items = []
+    until = time.monotonic() + _INPUT_S
+    for item in source:
+        items.append(item)
+        if len(items) == _INPUT_MOST or time.monotonic() > until:
+            break
+    return items
+
+
+class _Exchange:
+    """The part on the loop. `events` tells the caller what to do next."""
+
+    input_wanted, results_ready, ended = object(), object(), object()
+
+    def __init__(self, begin: Mapped) -> None:
+        self.events: SimpleQueue[object] = SimpleQueue()
+        self._begin = begin
+        self._results: list[Any] = []
+        self._room = asyncio.Event()
+        self._input: asyncio.Future[list[Any]] | None = None
+        self._pumping: asyncio.Task[None] | None = None
+
+    def start(self) -> None:
+        self._pumping = asyncio.get_running_loop().create_task(self._pump())
+        self._pumping.add_done_callback(lambda _task: self.events.put(self.ended))
+
+    async def _pump(self) -> None:
+        results = self._begin(self._source())
+        try:
+            async for result in results:
+                self._results.append(result)
+                if len(self._results) == 1:
+                    self.events.put(self.results_ready)
+                elif len(self._results) >= _RESULTS_MOST:
+                    self._room.clear()
+                    await self._room.wait()
+        finally:
+            await results.aclose()
+
+    async def _source(self) -> AsyncIterator[Any]:
+        while True:
+            self._input = asyncio.get_running_loop().create_future()
+            self.events.put(self.input_wanted)
+            items = await self._input
+            if not items:
+                return
+            for item in items:
+                yield item
+
+    def supply(self, items: list[Any]) -> None:
+        """Give input to the source. No items are its end."""
+        if self._input is not None and not self._input.done():
+            self._input.set_result(items)
+
+    def take(self) -> list[Any]:
+        """Remove and return the results that are there."""
+        results, self._results = self._results, []
+        self._room.set()
+        return results
+
+    async def finish(self) -> list[Any]:
+        """Return the last results, or raise the error of the map."""
+        assert self._pumping is not None
+        await self._pumping
+        return self.take()
+
+    async def stop(self) -> None:
+        """End the map, if the caller wants no more."""
+        assert self._pumping is not None
+        self._pumping.cancel()
+        await asyncio.wait([self._pumping])

@@ -1,0 +1,103 @@
+"""A coordinator with blocking methods."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from holon_actors import distributed
+from holon_actors.blocking._exchange import exchanged
+from holon_actors.blocking._loop import EndedByBlock, Loop
+
+__all__ = ["Coordinator", "Job"]
+
+
+class Job:
+    """A job that was submitted."""
+
+    def __init__(self, loop: Loop, job: distributed.Job) -> None:
+        self._loop = loop
+        self._job = job
+
+    @property
+    def id(self) -> str:
+        """The name by which any client finds the job."""
+        return self._job.id
+
+    @property
+    def progress(self) -> distributed.Progress:
+        """How far the job is."""
+        return self._loop.call(lambda: self._job.progress)
+
+    @property
+    def status(self) -> str:
+        """Return "running", "done", "failed" or "cancelled"."""
+        return self._loop.call(lambda: self._job.status)
+
+    def result(self) -> Any:
+        """Wait for the end of the job, and return its result or raise its error."""
+        return self._loop.run(_awaited(self._job))
+
+    def cancel(self) -> None:
+        """End the job without a result, for all clients."""
+        self._loop.call(self._job.cancel)
+
+
+class Coordinator(EndedByBlock):
+    """A coordinator in its own thread. Takes the arguments of
+    `holon_actors.distributed.Coordinator`, except `system`.
+    """
+
+    def __init__(self, workers: Sequence[str] = (), **options: Any) -> None:
+        self._loop = Loop("coordinator")
+        try:
+            self._coordinator = self._loop.call(distributed.Coordinator, workers, **options)
+            self._loop.run(self._coordinator.start())
+        except BaseException:
+            self._loop.close()
+            raise
+
+    def execute(self, served: Any, data: Any = None, **options: Any) -> Any:
+        """Run a flow on the workers and return its result. See
+        `holon_actors.distributed.Coordinator.execute` for arguments and errors.
+        """
+        return self._loop.run(self._coordinator.execute(served, data, **options))
+
+    def map(self, served: Any, items: Iterable[Any], **options: Any) -> Iterator[Any]:
+        """Run a flow on each item, and yield the results. `items` is read in this thread."""
+        return exchanged(
+            self._loop, lambda source: self._coordinator.map(served, source, **options), items
+        )
+
+    def submit(self, served: Any, data: Any = None, **options: Any) -> Job:
+        """Hand over a job, and return it once it is accepted."""
+        return Job(self._loop, self._loop.run(self._coordinator.submit(served, data, **options)))
+
+    def job(self, id: str, **options: Any) -> Job:  # noqa: A002  # the name that users expect
+        """Return a job that was submitted, by this client or another one."""
+        return Job(self._loop, self._loop.call(self._coordinator.job, id, **options))
+
+    def jobs(self, most: int = 1_000) -> list[distributed.JobInfo]:
+        """Return the newest jobs of all clients, the newest first."""
+        return self._loop.run(self._coordinator.jobs(most))
+
+    def describe(self, id: str) -> distributed.JobDetails:  # noqa: A002
+        """Return how a job stands, where its time has gone, and what its tasks have logged."""
+        return self._loop.run(self._coordinator.describe(id))
+
+    def cancel(self, id: str) -> distributed.JobInfo:  # noqa: A002
+        """End a job without a result, for all clients. Returns how it has ended."""
+        return self._loop.run(self._coordinator.cancel(id))
+
+    def stop(self) -> None:
+        """End the coordinator, and the thread. Does nothing if it is called again."""
+        if not self._loop.closed:
+            self._loop.run(self._coordinator.stop())
+            self._loop.close()
+
+    def _end(self, *, failed: bool) -> None:
+        self.stop()
+
+
+async def _awaited(job: distributed.Job) -> Any:
+    return await job

@@ -1,0 +1,106 @@
+"""Keeps a connection to a system for as long as a command runs, also when the system is started
+again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import click
+
+from holon_actors.actors.admin import LoopBlocked
+from holon_actors.cli.attach.connection import Access, Attached, attached
+from holon_actors.cli.attach.errors import NodeNotReached
+from holon_actors.cli.attach.targets import AttachTarget, find_target
+from holon_actors.errors import HolonError
+
+__all__ = ["FollowedSystem", "followed"]
+
+_PAUSE_S = 1.0
+
+
+class FollowedSystem:
+    """A system that may come and go. Made by `followed`."""
+
+    def __init__(self, target: AttachTarget, access: Access) -> None:
+        self.label = target.label
+        self._target = target
+        self._access = access
+        self._system: Attached | None = None
+        self._first: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._lost = asyncio.Event()
+        self._reason: Exception = NodeNotReached(target.label, "not connected yet")
+
+    @property
+    def blocked(self) -> LoopBlocked | None:
+        """What blocks the event loop of the system, if the last answer came from outside of it."""
+        return None if self._system is None else self._system.blocked
+
+    async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
+        """Send a request and return the answer. Raises the errors of `Attached.ask`, and
+        `NodeNotReached` while the system is away.
+        """
+        system = self._system
+        if system is None:
+            raise NodeNotReached(self.label, f"it is away ({self._reason})")
+        try:
+            return await system.ask(request, timeout_s)
+        except NodeNotReached as error:
+            if system is self._system:
+                self._system, self._reason = None, error
+                self._lost.set()
+            raise
+
+    async def keep(self) -> None:
+        """Connect, and connect again after each loss. Raises the error of the first attempt."""
+        target = self._target
+        while True:
+            try:
+                async with attached(target, self._access) as self._system:
+                    self._lost.clear()
+                    if not self._first.done():
+                        self._first.set_result(None)
+                    await self._lost.wait()
+            except HolonError as error:
+                if not self._first.done():
+                    raise
+                self._reason = error
+            await asyncio.sleep(_PAUSE_S)
+            target = self._find_again(target)
+
+    def _find_again(self, target: AttachTarget) -> AttachTarget:
+        """Return the system of the same name, if it is found by that: a new process has another
+        socket.
+        """
+        if target.local is None:
+            return target
+        try:
+            return find_target(target.local.name)
+        except (HolonError, click.UsageError) as error:
+            self._reason = error
+            return target
+
+    async def wait_connected(self, keeping: asyncio.Task[None]) -> None:
+        """Wait for the first connection that `keep` makes in a task. Raises its error."""
+        await asyncio.wait((self._first, keeping), return_when=asyncio.FIRST_COMPLETED)
+        if keeping.done():
+            keeping.result()
+
+
+@asynccontextmanager
+async def followed(endpoint: str | None, access: Access) -> AsyncIterator[FollowedSystem]:
+    """Follow a system for as long as the block runs. Raises the errors of `find_target`, and
+    `NodeNotReached`.
+    """
+    system = FollowedSystem(find_target(endpoint), access)
+    # The connection is opened and closed by one task, as it has tasks of its own.
+    keeping = asyncio.create_task(system.keep())
+    try:
+        await system.wait_connected(keeping)
+        yield system
+    finally:
+        keeping.cancel()
+        await asyncio.wait((keeping,))

@@ -1,0 +1,118 @@
+"""Asks coordinators, and runs flows on their workers, for the commands."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Any
+
+import click
+
+from holon_actors.cli.attach.connection import Access, client_name, security_of
+from holon_actors.cli.cluster_options import JobTarget, addresses_of, naming_key_options
+from holon_actors.cli.errors import FlowFailed
+from holon_actors.cli.execution import FinishedRun
+from holon_actors.cli.progress import progress_bar
+from holon_actors.distributed import Coordinator, CoordinatorClient, JobError, Progress
+from holon_actors.distributed.client.reducers import Reduce, known_by_name
+from holon_actors.distributed.client.verbs import JobVerbs
+from holon_actors.errors import HolonError
+from holon_actors.flows import Flow
+
+__all__ = ["cluster_at", "failure_of", "reducer", "run_on"]
+
+BACKENDS = ("dask://", "ray://")
+
+
+@asynccontextmanager
+async def cluster_at(
+    where: str, access: Access, *, keeps_jobs: bool = True
+) -> AsyncIterator[JobVerbs]:
+    """Connect to the coordinators at some addresses. Unless they have to keep jobs, this may be a
+    Dask or Ray cluster.
+
+    Raises UsageError, `CoordinatorUnreachable`, and `NoWorkers` for a Dask or Ray cluster.
+    """
+    cluster: Coordinator | CoordinatorClient
+    if where.startswith(BACKENDS):
+        if keeps_jobs:
+            text = "a Dask or Ray cluster keeps no jobs for later; use holon run FILE --on"
+            raise click.UsageError(f"--on {where}: {text} {where}")
+        cluster = Coordinator(backend=where)
+    else:
+        with naming_key_options():
+            cluster = CoordinatorClient(
+                addresses_of("--on", where),
+                name=client_name(access),
+                security=security_of(access),
+                insecure=access.insecure,
+            )
+    cluster._plain = True
+    with _quiet_links():
+        async with cluster:
+            await cluster.wait_reachable(access.timeout_s)
+            yield cluster
+
+
+@contextmanager
+def _quiet_links() -> Iterator[None]:
+    """Log no lost links: the client dials again, and in the end there is an error that says why."""
+    logger = logging.getLogger("holon_actors.remote")
+    level = logger.level
+    logger.setLevel(logging.ERROR)
+    try:
+        yield
+    finally:
+        logger.setLevel(level)
+
+
+def reducer(name: str | None) -> Reduce | None:
+    """Return the function that `--reduce` names. Raises UsageError."""
+    try:
+        return known_by_name(name or "", "")
+    except JobError:
+        raise click.UsageError(f"--reduce: {name!r} is none of the known functions") from None
+
+
+async def run_on(
+    target: JobTarget, flow: Flow[Any, Any], value: Any, timeout_s: float | None
+) -> FinishedRun:
+    """Run a flow on a cluster. Raises `FlowFailed` with the flow's own error, and the errors of the
+    cluster.
+    """
+    reduce = reducer(target.reduce)
+    loop = asyncio.get_running_loop()
+    name = flow.meta.name
+    async with cluster_at(target.where, target.access, keeps_jobs=False) as cluster:
+        started = loop.time()
+        with progress_bar(name) as bar:
+
+            def show(progress: Progress) -> None:
+                bar.update(progress.done, progress.total)
+
+            try:
+                result = await cluster.execute(
+                    flow,
+                    value,
+                    partition=target.partition,
+                    reduce=reduce,
+                    timeout=timeout_s,
+                    progress=show,
+                )
+            except Exception as error:
+                raise failure_of(name, error) from error
+        return FinishedRun(result=result, duration_s=loop.time() - started, attempts=1)
+
+
+def failure_of(flow: str, error: Exception) -> HolonError:
+    """Return the error to report for one that a job has ended with."""
+    if isinstance(error, HolonError):
+        return error
+    place = getattr(error, "__notes__", [""])[-1]
+    if not place.startswith("task "):
+        return FlowFailed(flow, error, "")
+    task, _, rest = place.partition(" of flow ")
+    _, _, worker = rest.rpartition(", on worker ")
+    return FlowFailed(flow, error, f"{task} on worker {worker}" if worker else task)

@@ -1,0 +1,128 @@
+"""`holon cluster`: a coordinator and workers on this machine, in the background."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import click
+
+from holon_actors.cli.command_group import CommandGroup
+from holon_actors.cli.exits import ExitCode
+from holon_actors.cli.jsonable import dump_json
+from holon_actors.cli.loading import load_all
+from holon_actors.cli.local_cluster import LocalCluster
+from holon_actors.cli.params import DURATION, debug_option, json_option
+from holon_actors.cli.reporting import note
+from holon_actors.cli.table import table_text
+
+__all__ = ["command"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def _common_options(function: F) -> F:
+    name = click.option(
+        "--name",
+        default="default",
+        show_default=True,
+        metavar="NAME",
+        help="Which cluster, if there are several.",
+    )
+    return name(json_option(debug_option(function)))
+
+
+def _timeout_option(default: str, text: str) -> Callable[[F], F]:
+    return click.option(
+        "--timeout",
+        type=DURATION,
+        default=default,
+        show_default=True,
+        metavar="DURATION",
+        help=text,
+    )
+
+
+@click.group(
+    name="cluster", cls=CommandGroup, epilog="Each COMMAND has --json and --debug: see its --help."
+)
+def command() -> None:
+    """Run a coordinator and workers on this machine, in the background."""
+
+
+@command.command(name="up")
+@click.argument("target", metavar="FILE[:FLOW]")
+@click.option(
+    "--workers",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Start N workers.  [default: the number of cores]",
+)
+@click.option(
+    "--concurrency",
+    type=click.IntRange(min=1),
+    default=1,
+    show_default=True,
+    metavar="N",
+    help="Run at most N tasks at once in each of them.",
+)
+@click.option(
+    "--bind",
+    default="tcp://127.0.0.1:0",
+    metavar="ENDPOINT",
+    help="Where the coordinator listens.  [default: a free port of loopback]",
+)
+@_timeout_option("60s", "Give up if they have not started by then.")
+@_common_options
+def up(
+    target: str,
+    workers: int | None,
+    concurrency: int,
+    bind: str,
+    timeout: float,
+    name: str,
+    as_json: bool,
+) -> None:
+    """Start workers for the flows of FILE, and print the address of their coordinator."""
+    load_all(target)  # if it cannot be loaded, that is better said here
+    cluster = LocalCluster(name)
+    count = workers or len(os.sched_getaffinity(0))
+    cluster.start(target, bind, count, ("--concurrency", str(concurrency)), timeout)
+    if as_json:
+        click.echo(dump_json({"name": name, "address": cluster.address, "workers": count}))
+    else:
+        click.echo(cluster.address)
+        note(f"{count} workers; their output is in {cluster.folder}")
+
+
+@command.command(name="status")
+@_common_options
+def status(name: str, as_json: bool) -> None:
+    """Show the processes of a cluster. Leaves with 1 if one has ended."""
+    cluster = LocalCluster.find(name)
+    rows = [
+        {"process": each.name, "pid": each.pid, "state": "running" if each.lives else "ended"}
+        for each in cluster.members
+    ]
+    if as_json:
+        click.echo(dump_json({"name": name, "address": cluster.address, "processes": rows}))
+    else:
+        click.echo(f"{name} at {cluster.address}")
+        click.echo(table_text(rows, of="processes"))
+    if any(row["state"] == "ended" for row in rows):
+        click.get_current_context().exit(ExitCode.FAILED)
+
+
+@command.command(name="down")
+@_timeout_option("30s", "How long jobs may go on.")
+@_common_options
+def down(timeout: float, name: str, as_json: bool) -> None:
+    """End a cluster, once its jobs are done. Leaves with 1 if a process had to be killed."""
+    killed = [each.name for each in LocalCluster.find(name).stop(timeout)]
+    if as_json:
+        click.echo(dump_json({"ended": name, "killed": killed}))
+    elif killed:
+        note(f"had to be killed: {', '.join(killed)}")
+    if killed:
+        click.get_current_context().exit(ExitCode.FAILED)

@@ -1,0 +1,105 @@
+"""`holon dashboard`: a page that shows a running system."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holon_actors.cli.attach.options import access_of, reach_options, words_argument
+from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.configuration import option
+from holon_actors.cli.reporting import printable
+from holon_actors.cli.serving import ServingOptions, serve, serving_options
+
+if TYPE_CHECKING:
+    from holon_actors.viz.dashboard import Dashboard
+
+__all__ = ["command"]
+
+PORT = 3400
+
+
+@click.command(name="dashboard")
+@words_argument("[ENDPOINT]")
+@click.option(
+    "--port",
+    type=click.IntRange(0, 65_535),
+    default=PORT,
+    show_default=True,
+    metavar="N",
+    help="Serve the page at this port of loopback; 0 picks a free one.",
+)
+@click.option(
+    "--control",
+    is_flag=True,
+    help="Allow to stop actors and to send messages on the page, with a token.",
+)
+@option(
+    "--tokens",
+    "--token",
+    "tokens",
+    metavar="TOKENS",
+    help="With --control: the page asks for one of these, with commas between them.",
+)
+@reach_options
+@serving_options
+@click.pass_context
+def command(
+    ctx: click.Context,
+    /,
+    words: tuple[str, ...],
+    port: int,
+    control: bool,
+    tokens: str | None,
+    timeout: float | None,
+    key: str | None,
+    authorized: str | None,
+    insecure: bool,
+    as_json: bool,
+    **serving: Any,
+) -> None:
+    """Serve a page that shows a running system live, until SIGTERM or Ctrl-C.
+
+    Prints the address of the page. ENDPOINT is that of `holon attach`, and may be left out if one
+    system runs here. The system may be started again meanwhile.
+    """
+    given = split_words(words, path=False)
+    no_more(given)
+    access = access_of(timeout, key, authorized, insecure)
+    allowed = _tokens_of(ctx, tokens) if control else []
+    if not control and ctx.get_parameter_source("tokens") is click.core.ParameterSource.COMMANDLINE:
+        raise click.UsageError("--token is for --control")
+    label = ""
+
+    @asynccontextmanager
+    async def make() -> AsyncIterator[Dashboard]:
+        from holon_actors.cli.attach.following import followed  # noqa: PLC0415  # not for --help
+        from holon_actors.viz.dashboard import Dashboard  # noqa: PLC0415  # as above
+
+        nonlocal label
+        async with followed(given.endpoint, access) as system:
+            label = system.label
+            async with Dashboard(system, port=port, tokens=allowed) as dashboard:
+                yield dashboard
+
+    def announce(dashboard: Dashboard, health: str | None) -> None:
+        if as_json:
+            more = {} if health is None else {"health": health}
+            click.echo(json.dumps({"address": dashboard.address, "system": label, **more}))
+            return
+        click.echo(printable(f"{label} is shown at {dashboard.address}"))
+        if health is not None:
+            click.echo(f"health is told at {health}")
+
+    serve(make, ServingOptions(**serving), announce)
+
+
+def _tokens_of(ctx: click.Context, text: str | None) -> list[str]:
+    found = [token.strip() for token in (text or "").split(",") if token.strip()]
+    if not found:
+        raise click.UsageError("--control needs --token, or HOLON_TOKENS in the environment", ctx)
+    return found

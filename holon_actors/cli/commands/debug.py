@@ -1,0 +1,79 @@
+"""`holon debug`: run a flow node by node."""
+
+from __future__ import annotations
+
+import click
+
+from holon_actors.cli.deadline import load_limit
+from holon_actors.cli.debugging.live import LiveRun
+from holon_actors.cli.debugging.prompt import DebugPrompt
+from holon_actors.cli.debugging.recorded import RecordedFlow
+from holon_actors.cli.errors import InputMissing
+from holon_actors.cli.formats import Format
+from holon_actors.cli.loading import load_one
+from holon_actors.cli.logs import readable_logs
+from holon_actors.cli.params import (
+    debug_option,
+    flow_argument,
+    input_format_option,
+    input_option,
+    json_option,
+    max_input_option,
+    timeout_option,
+)
+from holon_actors.cli.run_input import input_of
+from holon_actors.cli.settings import Settings
+from holon_actors.viz import Recording
+
+__all__ = ["command"]
+
+
+@click.command(name="debug")
+@flow_argument
+@input_option()
+@click.option(
+    "--isolation",
+    type=click.Choice(("loop", "thread")),
+    help="Where the flow runs, if it says `process`, which cannot be debugged.",
+)
+@input_format_option
+@max_input_option("input")
+@timeout_option
+@json_option
+@debug_option
+@click.pass_context
+def command(
+    ctx: click.Context,
+    /,
+    target: str,
+    sources: tuple[str, ...],
+    isolation: str | None,
+    input_format: Format | None,
+    max_input: int,
+    timeout: float | None,
+    as_json: bool,
+) -> None:
+    """Run a flow node by node, with breakpoints.
+
+    The flow stops before anything runs. `help` at the prompt lists the commands. Without a
+    terminal they are read from stdin, and the flow runs to its end after the last one. FILE may
+    also be a recording, which ends in .json.
+    """
+    settings = ctx.ensure_object(Settings)
+    if target.endswith(".json"):
+        ctx.exit(DebugPrompt(_recorded(target), settings).run())
+    with load_limit(f"loading {target!r}", timeout):
+        flow = load_one(target)
+    if isolation is not None:
+        flow = flow.with_meta(isolation=isolation)
+    value = input_of(flow, sources, max_input, input_format, as_json=as_json)
+    with readable_logs(), LiveRun(flow, value, timeout) as run:
+        code = DebugPrompt(run, settings).run()
+    ctx.exit(code)
+
+
+def _recorded(path: str) -> RecordedFlow:
+    try:
+        return RecordedFlow(Recording.load(path))
+    except OSError as error:
+        raise InputMissing("recording", path, (error.strerror or str(error)).lower()) from error

@@ -1,0 +1,188 @@
+"""`holon dlq`: look after the messages that a flow could not work on."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holon_actors.cli.broker_options import Place, kafka_settings, place_of, place_options
+from holon_actors.cli.deadline import time_limit
+from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.jsonable import dump_json
+from holon_actors.cli.output import terminal_width
+from holon_actors.cli.params import DURATION, debug_option, json_option
+from holon_actors.cli.reporting import shortened, visible
+from holon_actors.cli.table import table_text
+
+if TYPE_CHECKING:
+    from holon_actors.integrations.consuming.letters import DeadLetter, DeadLetters
+
+__all__ = ["command"]
+
+VERBS = ("list", "show", "replay", "drop")
+_DONE = {"replay": "replayed", "drop": "dropped"}
+
+
+@click.command(name="dlq")
+@click.argument("words", nargs=-1, metavar=f"{'|'.join(VERBS)} [ID]...")
+@place_options
+@click.option("--dlq", required=True, metavar="WHERE", help="The topic or stream of the letters.")
+@click.option("--limit", type=click.IntRange(min=1), metavar="N", help="Only the N oldest letters.")
+@click.option("--dry-run", is_flag=True, help="Say what `replay` or `drop` would do.")
+@click.option("--yes", is_flag=True, help="Do not ask on a terminal before letters are dropped.")
+@click.option(
+    "--timeout",
+    type=DURATION,
+    default="60s",
+    show_default=True,
+    metavar="DURATION",
+    help="Give up after this time.",
+)
+@json_option
+@debug_option
+def command(
+    words: tuple[str, ...],
+    kafka: str | None,
+    kafka_client: str | None,
+    redis: str | None,
+    topic: str | None,
+    stream: str | None,
+    group: str,
+    dlq: str,
+    limit: int | None,
+    dry_run: bool,
+    yes: bool,
+    timeout: float,
+    as_json: bool,
+) -> None:
+    """List the dead letters of a group; show them, give them back to it, or drop them.
+
+    Without an ID all letters are meant. `replay` leaves out those that were given back before.
+    """
+    verb, *ids = words or ("list",)
+    if verb not in VERBS:
+        raise click.UsageError(f"expected {', '.join(VERBS[:-1])} or {VERBS[-1]}, not {verb!r}")
+    place = place_of(kafka, redis, topic, stream, group)
+
+    async def ask() -> str:
+        async with (
+            time_limit("the dead letters", timeout),
+            _letters_of(place, dlq, kafka_client) as letters,
+        ):
+            found = await _wanted(letters, verb, ids, limit)
+            if verb in _DONE and not dry_run and found:
+                _confirm(verb, found, yes=yes or as_json)
+                await (letters.drop if verb == "drop" else letters.replay)(found)
+            return _report(verb, found, as_json=as_json, dry_run=dry_run)
+
+    text = run_interruptible(ask())
+    if text:
+        click.echo(text)
+
+
+async def _wanted(
+    letters: DeadLetters, verb: str, ids: Sequence[str], limit: int | None
+) -> Sequence[DeadLetter]:
+    from holon_actors.integrations.consuming.letters import chosen  # noqa: PLC0415  # not for --help
+
+    if ids:
+        return chosen(await letters.read(), ids)[:limit]
+    if verb == "replay":
+        return [letter for letter in await letters.read() if not letter.replayed][:limit]
+    return await letters.read(limit)
+
+
+def _letters_of(place: Place, dlq: str, kafka_client: str | None) -> DeadLetters:
+    if place.kafka is not None:
+        from holon_actors.integrations.kafka import KafkaDeadLetters  # noqa: PLC0415  # an extra
+
+        return KafkaDeadLetters(
+            bootstrap=place.kafka,
+            topic=place.name,
+            group=place.group,
+            dlq=dlq,
+            client=kafka_settings(kafka_client),
+        )
+    from holon_actors.integrations.redis import RedisDeadLetters  # noqa: PLC0415  # an extra
+
+    assert place.redis is not None
+    return RedisDeadLetters(url=place.redis, stream=place.name, group=place.group, dlq=dlq)
+
+
+def _confirm(verb: str, found: Sequence[DeadLetter], *, yes: bool) -> None:
+    """Ask on a terminal before letters are gone for good."""
+    if verb == "drop" and not yes and sys.stdin.isatty() and sys.stderr.isatty():
+        click.confirm(f"drop {_counted(len(found))}?", abort=True, err=True)
+
+
+def _report(verb: str, found: Sequence[DeadLetter], *, as_json: bool, dry_run: bool) -> str:
+    if verb in _DONE:
+        ids = [letter.id for letter in found]
+        if as_json:
+            return dump_json({_DONE[verb]: ids, "dry_run": dry_run})
+        return f"{'would be ' if dry_run else ''}{_DONE[verb]}: {_counted(len(ids))}"
+    if as_json:
+        return dump_json([_described(letter) for letter in found])
+    if verb == "show":
+        return "\n\n".join(map(_shown, found)) or "(no dead letters)"
+    return table_text([_row(letter) for letter in found], of="dead letters", width=terminal_width())
+
+
+def _counted(number: int) -> str:
+    return f"{number} dead letter{'' if number == 1 else 's'}"
+
+
+def _described(letter: DeadLetter) -> dict[str, Any]:
+    return {
+        "id": letter.id,
+        "time": _time(letter),
+        "source": letter.source,
+        "place": letter.place,
+        "group": letter.group,
+        "error": letter.error,
+        "attempts": letter.attempts,
+        "replayed": letter.replayed,
+        "key": None if letter.key is None else letter.key.decode("utf-8", "backslashreplace"),
+        "value": _text(letter),
+        "headers": dict(letter.headers),
+        "stack": letter.stack,
+    }
+
+
+def _row(letter: DeadLetter) -> dict[str, Any]:
+    return {
+        "id": letter.id,
+        "time": _time(letter),
+        "attempts": letter.attempts,
+        "replayed": letter.replayed,
+        "error": shortened(letter.error),
+        "value": shortened(_text(letter)),
+    }
+
+
+def _shown(letter: DeadLetter) -> str:
+    lines = {
+        name: value
+        for name, value in _described(letter).items()
+        if name not in ("headers", "stack")
+    }
+    lines |= {f"header {name}": value for name, value in letter.headers.items()}
+    width = max(map(len, lines))
+    shown = [
+        f"{visible(name):{width}}  {visible(str(value))}"
+        for name, value in lines.items()
+        if value is not None
+    ]
+    return "\n".join([*shown, *(f"  {visible(line)}" for line in letter.stack.splitlines())])
+
+
+def _text(letter: DeadLetter) -> str:
+    return letter.content.decode("utf-8", "backslashreplace")
+
+
+def _time(letter: DeadLetter) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(letter.time))

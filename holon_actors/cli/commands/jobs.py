@@ -1,0 +1,112 @@
+"""`holon jobs`: look after the jobs of a coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+
+import click
+
+from holon_actors.cli.attach.connection import Access
+from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.cluster_client import cluster_at, failure_of
+from holon_actors.cli.cluster_options import on_option
+from holon_actors.cli.deadline import time_limit
+from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.job_views import details_text, job_rows, log_text, trace_text
+from holon_actors.cli.jsonable import dump_json
+from holon_actors.cli.output import render, terminal_width
+from holon_actors.cli.progress import ProgressBar, progress_bar
+from holon_actors.cli.table import table_text
+from holon_actors.distributed import Job, JobDetails, JobError
+from holon_actors.distributed.client.verbs import JobVerbs
+
+__all__ = ["command"]
+
+BAR_S = 0.2
+VERBS = ("show", "result", "logs", "trace", "cancel")
+
+
+@click.command(name="jobs")
+@click.argument("words", nargs=-1, metavar=f"[{'|'.join(VERBS)} ID]")
+@on_option
+@click.option(
+    "--limit",
+    type=click.IntRange(min=1),
+    default=100,
+    show_default=True,
+    metavar="N",
+    help="List at most N jobs, the newest.",
+)
+@access_options
+def command(words: tuple[str, ...], where: str, limit: int, access: Access, as_json: bool) -> None:
+    """List the jobs of a coordinator; show, wait for or cancel one of them.
+
+    `result` waits until the job is done, with --timeout for so long at most, and prints its result.
+    `logs` prints the last lines that its tasks have logged, and `trace` where its time went.
+    """
+    if words and (words[0] not in VERBS or len(words) != 2):
+        raise click.UsageError(f"expected {' or '.join(VERBS)}, and the id of a job")
+
+    given = click.get_current_context().get_parameter_source("timeout")
+    patience_s = None if given is click.core.ParameterSource.DEFAULT else access.timeout_s
+
+    async def ask() -> str:
+        async with cluster_at(where, access) as cluster:
+            if words and words[0] == "result":
+                async with time_limit(f"job {words[1]!r}", patience_s):
+                    return await _result(cluster, words[1], as_json)
+            async with time_limit("the coordinator's answer", access.timeout_s):
+                if not words:
+                    return await _list(cluster, limit, as_json)
+                if words[0] == "cancel":
+                    return await _cancel(cluster, words[1], as_json)
+                return _shown(words[0], await cluster.describe(words[1]), as_json)
+
+    text = run_interruptible(ask())
+    if text:
+        click.echo(text)
+
+
+async def _list(cluster: JobVerbs, limit: int, as_json: bool) -> str:
+    jobs = await cluster.jobs(limit)
+    if as_json:
+        return dump_json(jobs)
+    return table_text(list(job_rows(jobs)), of="jobs", width=terminal_width())
+
+
+def _shown(verb: str, details: JobDetails, as_json: bool) -> str:
+    match verb:
+        case "logs":
+            return dump_json(details.log) if as_json else "\n".join(map(log_text, details.log))
+        case "trace":
+            return dump_json(details.trace) if as_json else trace_text(details.trace)
+        case _:
+            return dump_json(details) if as_json else details_text(details)
+
+
+async def _result(cluster: JobVerbs, job_id: str, as_json: bool) -> str:
+    info = (await cluster.describe(job_id)).info
+    job = cluster.job(job_id)
+    with progress_bar(info.flow) as bar:
+        watching = asyncio.create_task(_watch(job, bar))
+        try:
+            result = await job
+        except Exception as error:
+            raise failure_of(info.flow, error) from error
+        finally:
+            watching.cancel()
+    width = None if as_json else terminal_width()
+    return render(result, "json" if as_json else "auto", compact=as_json, terminal_width=width)
+
+
+async def _watch(job: Job, bar: ProgressBar) -> None:
+    while True:
+        bar.update(job.progress.done, job.progress.total)
+        await asyncio.sleep(BAR_S)
+
+
+async def _cancel(cluster: JobVerbs, job_id: str, as_json: bool) -> str:
+    found = await cluster.cancel(job_id)
+    if found.status != "cancelled":
+        raise JobError(f"job {job_id!r} has ended before: {found.status}")
+    return dump_json({"cancelled": job_id}) if as_json else f"cancelled {job_id}"

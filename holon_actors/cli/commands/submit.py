@@ -1,0 +1,83 @@
+"""`holon submit`: hand over a job that goes on without this command."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import click
+
+from holon_actors.cli.attach.connection import Access
+from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.cluster_client import cluster_at, reducer
+from holon_actors.cli.cluster_options import job_options, on_option
+from holon_actors.cli.deadline import time_limit
+from holon_actors.cli.formats import Format
+from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.jsonable import dump_json
+from holon_actors.cli.params import (
+    DURATION,
+    flow_argument,
+    input_format_option,
+    input_option,
+    max_input_option,
+)
+from holon_actors.cli.run_input import input_of
+from holon_actors.cli.served_flows import flow_to_call
+from holon_actors.flows import Flow
+
+__all__ = ["command"]
+
+
+@click.command(name="submit")
+@flow_argument
+@on_option
+@input_option()
+@input_format_option
+@max_input_option("input")
+@job_options
+@click.option("--id", "job_id", metavar="ID", help="Name the job. An id is accepted only once.")
+@click.option(
+    "--priority", type=int, default=0, show_default=True, metavar="N", help="Higher ones go first."
+)
+@click.option(
+    "--deadline", type=DURATION, metavar="DURATION", help="End the job if it takes longer."
+)
+@partial(access_options, timeout_s=30.0)
+def command(
+    target: str,
+    where: str,
+    sources: tuple[str, ...],
+    input_format: Format | None,
+    max_input: int,
+    partition: str | None,
+    reduce: str | None,
+    job_id: str | None,
+    priority: int,
+    deadline: float | None,
+    access: Access,
+    as_json: bool,
+) -> None:
+    """Hand a flow and its input to a coordinator, and print the id of the job.
+
+    The job goes on without this command. `holon jobs result ID` waits for its result.
+    """
+    flow = flow_to_call(target)
+    value = input_of(flow, sources, max_input, input_format, as_json=as_json)
+    options = {
+        "id": job_id,
+        "partition": partition,
+        "reduce": reducer(reduce),
+        "timeout": deadline,
+        "priority": priority,
+    }
+    accepted = run_interruptible(_submit(where, flow, value, access, options))
+    click.echo(dump_json({"id": accepted}) if as_json else accepted)
+
+
+async def _submit(
+    where: str, flow: Flow[Any, Any], value: Any, access: Access, options: dict[str, Any]
+) -> str:
+    limit = time_limit("handing over the job", access.timeout_s)
+    async with cluster_at(where, access) as cluster, limit:
+        return (await cluster.submit(flow, value, **options)).id

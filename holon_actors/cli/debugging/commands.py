@@ -1,0 +1,201 @@
+"""The commands of the prompt of `holon debug`: what they take, and what they print."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import click
+
+from holon_actors.cli.debugging.case_file import add_case
+from holon_actors.cli.debugging.live import LiveRun
+from holon_actors.cli.debugging.recorded import RecordedFlow
+from holon_actors.cli.debugging.stops import Stop, run_line
+from holon_actors.cli.jsonable import dump_json
+from holon_actors.cli.output import check_writable
+
+__all__ = ["HELP", "LEAVE", "Answer", "Commands", "verb_of"]
+
+LEAVE = "quit"
+HELP = {
+    "step": "run the node that the flow stands at, and stop at the next one",
+    "into": "stop at the first node within this one",
+    "out": "run to the end of the composition around this node",
+    "resume": "run to the next breakpoint, or to the end",
+    "to NODE": "run to a node",
+    "pause": "stop a flow that runs on after Ctrl-C",
+    "back": "go back to the node before (in a recording)",
+    "restart": "begin anew, with the same input",
+    "break NODE [if PYTHON]": "stop before a node, if an expression of `value` is true",
+    "break tag TAG [if PYTHON]": "stop before the nodes with a tag",
+    "break error [NODE] [if PYTHON]": "stop after an error, with `error` in the expression",
+    "break": "list the breakpoints",
+    "clear [NUMBER]": "remove a breakpoint, or all",
+    "edit VALUE": "replace the value that is about to enter the node; after an error, run it again",
+    "state": "show where the flow is",
+    "value": "show the whole value",
+    "stack": "show the nodes around this one",
+    "history": "show what every node got and returned",
+    "save FILE": "write the run to a file for `holon debug FILE`",
+    "case FILE [NAME]": "add the run to a file of cases for `holon test`",
+    "quit": "cancel the flow and leave",
+}
+_VERBS = tuple(dict.fromkeys(line.split()[0] for line in HELP))
+_OTHER_NAMES = {
+    "b": "break",
+    "breakpoint": "break",
+    "set_breakpoint": "break",
+    "c": "resume",
+    "continue": "resume",
+    "exit": "quit",
+    "i": "into",
+    "n": "step",
+    "next": "step",
+    "o": "out",
+    "p": "value",
+    "print": "value",
+    "result": "value",
+    "q": "quit",
+    "run": "resume",
+    "s": "step",
+    "step_into": "into",
+    "step_out": "out",
+    "step_over": "step",
+    "until": "to",
+    "where": "stack",
+}
+_MOVES = frozenset({*LiveRun.moves, *RecordedFlow.moves})
+
+
+def verb_of(word: str) -> str:
+    """Return the command that a word stands for. Raises UsageError."""
+    verb = _OTHER_NAMES.get(word, word)
+    if verb not in _VERBS:
+        raise click.UsageError(f"no command {word!r}; try 'help'")
+    return verb
+
+
+@dataclass(frozen=True)
+class Answer:
+    """The answer of a command: `text`, or `data` with `--json`."""
+
+    text: str
+    data: Any
+
+
+class Commands:
+    """Carries out the lines of a prompt."""
+
+    def __init__(self, flow: LiveRun | RecordedFlow) -> None:
+        self._flow = flow
+
+    def run(self, line: str) -> Answer:
+        """Run a line. Raises UsageError, and the errors of the command."""
+        word, _, rest = line.strip().partition(" ")
+        verb, rest = verb_of(word), rest.strip()
+        if verb == "step" and rest in ("into", "out", "over"):
+            verb, rest = verb_of(f"step_{rest}"), ""
+        if verb in _MOVES:
+            return stop_answer(self._move(verb, rest))
+        carry_out: Callable[[str], Answer] = getattr(self, f"_{verb}")
+        return carry_out(rest)
+
+    def completions(self, before: str, text: str) -> Sequence[str]:
+        """Return the words that may stand behind `before` and begin with `text`."""
+        if not before.strip():
+            return [f"{verb} " for verb in (*_VERBS, "help") if verb.startswith(text)]
+        words = before.split()
+        if words[0] in ("break", "b"):
+            return [name for name in ("error", "tag", *self._flow.names) if name.startswith(text)]
+        if words[0] in ("to", "until"):
+            return [name for name in self._flow.names if name.startswith(text)]
+        return []
+
+    def _move(self, verb: str, node: str) -> Stop:
+        if verb not in self._flow.moves:
+            raise click.UsageError(
+                f"{verb!r} is not for this: nothing runs"
+                if verb == "pause"
+                else f"{verb!r} is for recordings"
+            )
+        if (verb == "to") != bool(node):
+            raise click.UsageError("to NODE" if verb == "to" else f"{verb!r} takes nothing else")
+        return self._flow.move(verb, node)
+
+    # --- looking ---
+
+    def _state(self, _rest: str) -> Answer:
+        return stop_answer(self._flow.look())
+
+    def _value(self, _rest: str) -> Answer:
+        stop = self._flow.look()
+        value = stop.result if stop.current is None else stop.current.value
+        return Answer(dump_json(value), value)
+
+    def _stack(self, _rest: str) -> Answer:
+        runs = self._flow.look().stack
+        lines = [run_line(run, depth) for depth, run in enumerate(runs)]
+        return Answer("\n".join(lines), runs)
+
+    def _history(self, _rest: str) -> Answer:
+        depths: dict[int | None, int] = {None: -1}
+        lines = []
+        for run in self._flow.runs:
+            depths[run.number] = depth = depths.get(run.parent, -1) + 1
+            lines.append(run_line(run, depth))
+        return Answer("\n".join(lines), self._flow.runs)
+
+    # --- changing ---
+
+    def _break(self, rest: str) -> Answer:
+        flow = self._running("break")
+        if rest:
+            flow.set_breakpoint(rest.split())
+        shown = [str(each) for each in flow.breakpoints]
+        lines = [f"{number:>4} {each}" for number, each in enumerate(shown, 1)]
+        return Answer("\n".join(lines) or "no breakpoints", shown)
+
+    def _clear(self, rest: str) -> Answer:
+        flow = self._running("clear")
+        if rest and not rest.isdecimal():
+            raise click.UsageError("clear [NUMBER]")
+        for number in [int(rest)] if rest else [1] * len(flow.breakpoints):
+            flow.remove_breakpoint(number)
+        return self._break("")
+
+    def _edit(self, rest: str) -> Answer:
+        flow = self._running("edit")
+        if not rest:
+            raise click.UsageError("edit VALUE")
+        flow.edit(rest)
+        return self._state("")
+
+    def _running(self, verb: str) -> LiveRun:
+        if not isinstance(self._flow, LiveRun):
+            raise click.UsageError(f"{verb!r} is for flows that run, and this is a recording")
+        return self._flow
+
+    # --- keeping ---
+
+    def _save(self, rest: str) -> Answer:
+        if not rest:
+            raise click.UsageError("save FILE")
+        check_writable(rest, "save")
+        self._flow.recording().save(rest)
+        return Answer(f"saved as {rest}", {"saved": rest})
+
+    def _case(self, rest: str) -> Answer:
+        words = shlex.split(rest)
+        if not words:
+            raise click.UsageError("case FILE [NAME]")
+        name = add_case(words[0], self._flow.recording(), " ".join(words[1:]) or None)
+        return Answer(f"added {name!r} to {words[0]}", {"case": name})
+
+
+def stop_answer(stop: Stop) -> Answer:
+    """Return the answer to a command that moves the flow."""
+    if stop.status == "done":
+        return Answer(dump_json(stop.result), stop.data())
+    return Answer(stop.text(), stop.data())

@@ -1,0 +1,167 @@
+"""A flow that runs, for the prompt of `holon debug`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import TracebackType
+from typing import Any, Self
+
+import click
+
+from holon_actors.blocking import Debugger
+from holon_actors.cli.debugging.stops import Stop
+from holon_actors.cli.errors import FlowTimedOut
+from holon_actors.cli.run_input import input_of
+from holon_actors.flows import Flow, coerce_input
+from holon_actors.typed_values.units import parse_size
+from holon_actors.viz import Breakpoint, DebugState, RecordedRun, Recording
+
+__all__ = ["LiveRun"]
+
+_MAX_INPUT = parse_size("64MB")
+
+
+class LiveRun:
+    """A debugger and its breakpoints. Moves raise FlowTimedOut after `timeout_s`."""
+
+    moves = ("step", "into", "out", "resume", "to", "pause", "restart")
+
+    def __init__(self, flow: Flow[Any, Any], value: Any, timeout_s: float | None) -> None:
+        self.flow = flow
+        self._value = value
+        self._timeout_s = timeout_s
+        self._debugger = Debugger(flow, timeout=timeout_s)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self._debugger.stop()
+
+    # --- looking ---
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all nodes, for completion."""
+        return sorted({node.name for node in self.flow.graph().nodes})
+
+    @property
+    def runs(self) -> tuple[RecordedRun, ...]:
+        """The history so far."""
+        return tuple(map(RecordedRun.of, self._debugger.history))
+
+    @property
+    def error(self) -> BaseException | None:
+        """The error of a flow that has failed."""
+        state = self._debugger.state
+        return state.error if state.status == "failed" else None
+
+    def look(self) -> Stop:
+        """Return where the flow is."""
+        return self._stop(self._debugger.state)
+
+    def recording(self) -> Recording:
+        """Return the run as data. Raises `StillRunning`."""
+        return self._debugger.recording()
+
+    # --- running ---
+
+    def start(self) -> Stop:
+        """Run to the first node."""
+        return self._go(lambda: self._debugger.run(self._value, stop_first=True))
+
+    def move(self, verb: str, node: str) -> Stop:
+        """Go on in one of the ways that `moves` names. `node` is for "to"."""
+        debugger = self._debugger
+        ways: dict[str, Callable[[], DebugState]] = {
+            "step": debugger.step,
+            "into": debugger.step_into,
+            "out": debugger.step_out,
+            "resume": debugger.resume,
+            "to": lambda: debugger.run_to(node),
+            "pause": debugger.pause,
+            "restart": self._restart,
+        }
+        return self._go(ways[verb])
+
+    def run_out(self) -> Stop:
+        """Run to the end, whatever the breakpoints."""
+        for each in self._debugger.breakpoints:
+            self._debugger.remove_breakpoint(each)
+        stop = self.look()
+        while stop.status == "paused":
+            stop = self.move("resume", "")
+        return stop
+
+    def _restart(self) -> DebugState:
+        self._debugger.cancel()
+        return self._debugger.run(self._value, stop_first=True)
+
+    def _go(self, way: Callable[[], DebugState]) -> Stop:
+        try:
+            return self._stop(way())
+        except TimeoutError as error:
+            assert self._timeout_s is not None
+            raise FlowTimedOut(f"flow {self.flow.meta.name!r}", self._timeout_s) from error
+
+    def _stop(self, state: DebugState) -> Stop:
+        return Stop.of(state, self._debugger.result if state.status == "done" else None)
+
+    # --- changing ---
+
+    def edit(self, text: str) -> None:
+        """Replace the value that is about to enter the node, by the rules of `--input`."""
+        frames = self._debugger.state.frames
+        node = frames[-1].flow if frames else None
+        if node is None:
+            self._debugger.edit(None)  # raises NotPaused
+            return
+        value = input_of(node, [text], _MAX_INPUT, None, as_json=False)
+        self._debugger.edit(coerce_input(node, value))
+
+    def set_breakpoint(self, words: list[str]) -> Breakpoint:
+        """Set the breakpoint that `NODE`, `tag TAG` or `error [NODE]` describe, with `if CONDITION`
+        behind it.
+        """
+        condition = ""
+        at = next((at for at, word in enumerate(words) if word in ("if", "when")), None)
+        if at is not None:
+            words, condition = words[:at], " ".join(words[at + 1 :])
+        match words:
+            case ["error", *rest] if len(rest) < 2:
+                place: dict[str, Any] = {"on_error": True, "node": rest[0] if rest else None}
+            case ["tag", tag]:
+                place = {"tag": tag}
+            case [node]:
+                place = {"node": node}
+            case _:
+                raise click.UsageError("break NODE, break tag TAG or break error [NODE]")
+        if condition:
+            place["when"] = _condition(condition, "error" if "on_error" in place else "value")
+        return self._debugger.set_breakpoint(**place)
+
+    @property
+    def breakpoints(self) -> tuple[Breakpoint, ...]:
+        """All breakpoints."""
+        return self._debugger.breakpoints
+
+    def remove_breakpoint(self, number: int) -> None:
+        """Remove a breakpoint by its number in the list, from 1."""
+        found = self._debugger.breakpoints[number - 1 : number] if number > 0 else ()
+        if not found:
+            raise click.UsageError(f"there is no breakpoint {number}")
+        self._debugger.remove_breakpoint(found[0])
+
+
+def _condition(text: str, name: str) -> Callable[[Any], object]:
+    """Return a Python expression of `value` or `error` as a function."""
+    try:
+        code = compile(text, "<condition>", "eval")
+    except SyntaxError as error:
+        raise click.UsageError(f"the condition {text!r} is no Python: {error.msg}") from None
+    return lambda found: eval(code, {name: found})  # noqa: S307  # the user's own, as the flow is

@@ -1,0 +1,119 @@
+"""Reads the commands of `holon debug` from the terminal or from stdin.
+
+On a terminal an error ends only its line. Without one, the first error ends the command with its
+exit code, and a flow that is still paused when the commands are over runs to its end.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import TextIO
+
+import click
+
+from holon_actors.cli.debugging.commands import HELP, LEAVE, Answer, Commands, stop_answer, verb_of
+from holon_actors.cli.debugging.live import LiveRun
+from holon_actors.cli.debugging.recorded import RecordedFlow
+from holon_actors.cli.execution import RunOptions, error_from
+from holon_actors.cli.exits import ExitCode
+from holon_actors.cli.jsonable import dump_json
+from holon_actors.cli.output import data_only_stdout
+from holon_actors.cli.reporting import printable, report
+from holon_actors.cli.settings import Settings
+from holon_actors.cli.typed_lines import typed_lines
+
+__all__ = ["DebugPrompt"]
+
+
+class DebugPrompt:
+    """Runs lines as commands, and prints their answers on stdout."""
+
+    def __init__(self, flow: LiveRun | RecordedFlow, settings: Settings) -> None:
+        self._flow = flow
+        self._commands = Commands(flow)
+        self._settings = settings
+
+    def run(self) -> int:
+        """Run lines until there are no more. Returns the exit code: that of the flow, if it has
+        ended.
+        """
+        is_typed = sys.stdin.isatty()
+        with _answers_only(is_typed) as out:
+            begun = self._flow.start() if isinstance(self._flow, LiveRun) else self._flow.look()
+            self._print(stop_answer(begun), out)
+            lines = typed_lines(self._label, self._commands.completions) if is_typed else sys.stdin
+            for line in lines:
+                code = self._line(line, out)
+                if code is None:
+                    return self._outcome()
+                if code != ExitCode.OK and not is_typed:
+                    return code
+            if not is_typed and isinstance(self._flow, LiveRun):
+                self._run_out(self._flow, out)
+            return self._outcome()
+
+    def _label(self) -> str:
+        stop = self._flow.look()
+        return printable(stop.status if stop.current is None else stop.current.node)
+
+    def _line(self, line: str, out: TextIO) -> int | None:
+        """Run one line. Returns its exit code, or None for `quit`."""
+        word = line.strip().partition(" ")[0]
+        if not word or word.startswith("#"):
+            return ExitCode.OK
+        try:
+            if word == "help":
+                answer = Answer(_help(), HELP)
+            elif verb_of(word) == LEAVE:
+                return None
+            else:
+                answer = self._commands.run(line)
+        except BrokenPipeError:
+            raise
+        except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001  # reported like in `main`
+            return report(error, self._settings)
+        self._print(answer, out)
+        return ExitCode.OK
+
+    def _run_out(self, flow: LiveRun, out: TextIO) -> None:
+        """Run a flow to its end, as no command is left that could do it."""
+        if flow.look().status == "paused":
+            self._print(stop_answer(flow.run_out()), out)
+
+    def _outcome(self) -> int:
+        """Report the error of a flow that has failed, and return the exit code."""
+        error = self._flow.error if isinstance(self._flow, LiveRun) else None
+        if error is None or not isinstance(self._flow, LiveRun):
+            return ExitCode.OK
+        return report(error_from(self._flow.flow, error, RunOptions(), ()), self._settings)
+
+    def _print(self, answer: Answer, out: TextIO) -> None:
+        click.echo(dump_json(answer.data) if self._settings.json else answer.text, file=out)
+        out.flush()
+
+
+def _help() -> str:
+    return "\n".join(f"  {line:<32}{text}" for line, text in HELP.items())
+
+
+@contextmanager
+def _answers_only(is_typed: bool) -> Iterator[TextIO]:
+    """Yield the stream for answers. What the flow prints goes to stderr, also between commands,
+    unless a person reads both.
+    """
+    if is_typed:
+        yield sys.stdout
+        return
+    with ExitStack() as opened:
+        out = sys.stdout
+        try:
+            copy = os.dup(out.fileno())
+        except (OSError, ValueError):  # no file, as in tests
+            pass
+        else:
+            out = opened.enter_context(open(copy, "w", encoding=out.encoding, errors=out.errors))  # noqa: PTH123
+        opened.enter_context(data_only_stdout())
+        yield out

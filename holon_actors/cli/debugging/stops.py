@@ -1,0 +1,78 @@
+"""A place in a flow, running or recorded, as text and as JSON."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from holon_actors.cli.jsonable import dump_json
+from holon_actors.cli.reporting import shortened, visible
+from holon_actors.viz import DebugState, RecordedRun
+
+__all__ = ["Stop", "run_line"]
+
+_WIDTH = 100
+
+
+@dataclass(frozen=True, kw_only=True)
+class Stop:
+    """Where a flow stands. `status` is that of `DebugState`."""
+
+    status: str
+    reason: str = ""
+    stack: tuple[RecordedRun, ...] = ()  # outermost first; its last run is the current one
+    error: str | None = None
+    result: Any = None  # at the end
+
+    @classmethod
+    def of(cls, state: DebugState, result: Any = None) -> Stop:
+        """Return the place that a debugger is at."""
+        error = state.error
+        return cls(
+            status=state.status,
+            reason=state.reason,
+            stack=tuple(map(RecordedRun.of, state.frames)),
+            error=None if error is None else f"{type(error).__name__}: {error}",
+            result=result,
+        )
+
+    @property
+    def current(self) -> RecordedRun | None:
+        """The run that the flow has stopped at."""
+        return self.stack[-1] if self.stack else None
+
+    def data(self) -> dict[str, Any]:
+        """Return the place as one JSON object."""
+        found: dict[str, Any] = {"status": self.status}
+        if self.current is not None:
+            found |= {
+                "node": self.current.node,
+                "path": self.current.path,
+                "value": self.current.value,
+                "reason": self.reason,
+                "stack": [run.node for run in self.stack],
+            }
+        if self.error is not None:
+            found["error"] = self.error
+        if self.status == "done":
+            found["result"] = self.result
+        return found
+
+    def text(self) -> str:
+        """Return the place as a line."""
+        if self.current is None:
+            return self.status if self.error is None else f"{self.status}: {visible(self.error)}"
+        reason = f" ({visible(self.reason)})" if self.reason else ""
+        shown = self.error if self.error is not None else dump_json(self.current.value)
+        return f"{visible(self.current.node)}{reason}: {shortened(visible(shown), _WIDTH)}"
+
+
+def run_line(run: RecordedRun, depth: int) -> str:
+    """Return a line of a history or a stack."""
+    outcome = {"succeeded": dump_json(run.result), "failed": run.error or ""}.get(run.status)
+    arrow = run.status if outcome is None else f"-> {outcome}"
+    value = shortened(dump_json(run.value), _WIDTH // 2)
+    edited = " (edited)" if run.edited else ""
+    return visible(
+        f"{run.number:>4} {'  ' * depth}{run.node} {value}{edited} {shortened(arrow, _WIDTH // 2)}"
+    )

@@ -1,0 +1,44 @@
+"""Runs a flow once to see where its time goes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from holon_actors.cli.errors import FlowFailed, FlowTimedOut
+from holon_actors.cli.execution import FinishedRun, RunOptions, make_engine, run_flow
+from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.logs import readable_logs
+from holon_actors.cli.output import data_only_stdout
+from holon_actors.cli.reporting import note
+from holon_actors.cli.run_input import input_of
+from holon_actors.flows import Flow
+from holon_actors.runtime import Span
+from holon_actors.typed_values.units import parse_size
+
+__all__ = ["spans_of"]
+
+_MAX_INPUT = parse_size("64MB")
+
+
+def spans_of(
+    flow: Flow[Any, Any], sources: Sequence[str], timeout_s: float | None, as_json: bool
+) -> tuple[Span, ...]:
+    """Run a flow on the values of `--input`, and return the spans of its trace. The error of a run
+    that fails is a note on stderr.
+    """
+    value = input_of(flow, sources, _MAX_INPUT, None, as_json=as_json)
+    plan = RunOptions(trace=True, timeout_s=timeout_s)
+    try:
+        with data_only_stdout(), readable_logs():
+            return run_interruptible(_run(flow, value, plan)).spans
+    except (FlowFailed, FlowTimedOut) as error:
+        if not error.spans:
+            raise
+        note(f"note: {error}")
+        return error.spans
+
+
+async def _run(flow: Flow[Any, Any], value: Any, plan: RunOptions) -> FinishedRun:
+    async with make_engine(plan) as engine:
+        return await run_flow(engine, flow, value, plan)

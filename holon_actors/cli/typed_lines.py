@@ -1,0 +1,44 @@
+"""Lines that the user types at a prompt, with a history and completion by the Tab key."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+import click
+
+__all__ = ["Complete", "typed_lines"]
+
+# Takes the line before the word that is being typed, and the word; returns words that begin so.
+Complete = Callable[[str, str], Sequence[str]]
+
+
+def typed_lines(label: Callable[[], str], complete: Complete) -> Iterator[str]:
+    """Yield lines until the end of input. Ctrl-C drops the line that is being typed."""
+    _prepare_readline(complete)
+    click.echo("'help' lists the commands, 'quit' leaves", err=True)
+    while True:
+        try:
+            yield input(f"{label()}> ")
+        except KeyboardInterrupt:
+            click.echo(err=True)
+        except EOFError:
+            click.echo(err=True)
+            return
+
+
+def _prepare_readline(complete: Complete) -> None:
+    """Set up history and completion for `input`, if Python has readline."""
+    try:
+        import readline  # noqa: PLC0415  # changes how input() works, and is not everywhere
+    except ImportError:
+        return
+    found: list[str] = []
+
+    def completer(text: str, state: int) -> str | None:
+        if state == 0:
+            found[:] = complete(readline.get_line_buffer()[: readline.get_begidx()], text)
+        return found[state] if state < len(found) else None
+
+    readline.set_completer_delims(" ")
+    readline.set_completer(completer)
+    readline.parse_and_bind("tab: complete")

@@ -1,0 +1,33 @@
+"""The options of coordinators, workers and their clients."""
+
+from __future__ import annotations
+
+import os
+
+import click
+import psutil
+import pytest
+from holon_transports import EndpointRefused
+
+from holon_actors.cli.cluster_options import addresses_of, naming_key_options
+from holon_actors.cli.local_cluster import Member
+
+
+def test_addresses_are_separated_by_commas() -> None:
+    found = addresses_of("--join", "tcp://127.0.0.1:1, tcp://127.0.0.1:2?peer=a,")
+    assert found == ("tcp://127.0.0.1:1", "tcp://127.0.0.1:2?peer=a")
+    assert addresses_of("--join", None) == ()
+
+
+def test_an_endpoint_that_needs_keys_names_the_options_for_them() -> None:
+    refused = EndpointRefused("tcp://example:1", "beyond this machine, and without keys")
+    with pytest.raises(click.UsageError, match="--security and --authorized"), naming_key_options():
+        raise refused
+    with pytest.raises(EndpointRefused), naming_key_options():
+        raise EndpointRefused("tcp://127.0.0.1:1", "permission denied")
+
+
+def test_a_process_that_got_the_number_of_another_one_is_not_taken_for_it() -> None:
+    began_at = psutil.Process().create_time()
+    assert Member("worker-1", os.getpid(), began_at).lives
+    assert not Member("worker-1", os.getpid(), began_at - 1.0).lives

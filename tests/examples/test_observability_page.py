@@ -1,0 +1,55 @@
+"""`docs/observability.md` has every metric, and Grafana's dashboard only those that there are."""
+
+from __future__ import annotations
+
+import json
+import re
+
+from tests.examples.metrics_table import ALL_METRICS, PAGE, written
+
+DASHBOARD = PAGE.parent / "deploy" / "grafana.json"
+METRIC = re.compile(r"\bholon_\w+")
+
+
+def test_the_table_has_all_metrics_as_they_are() -> None:
+    assert PAGE.read_text() == written(), "out of date: make reference"
+
+
+def test_no_two_metrics_have_one_name() -> None:
+    names = [metric.name for metric in ALL_METRICS]
+    assert len(names) == len(set(names))
+    for metric in ALL_METRICS:
+        assert metric.name.endswith("_total") == (metric.kind == "counter"), metric.name
+
+
+def test_the_dashboard_shows_metrics_and_labels_that_exist() -> None:
+    samples = {}
+    for metric in ALL_METRICS:
+        ends = ("_bucket", "_sum", "_count") if metric.kind == "histogram" else ("",)
+        samples |= {metric.name + end: metric for end in ends}
+    panels = [panel for panel in json.loads(DASHBOARD.read_text())["panels"] if "targets" in panel]
+    assert len(panels) > 10
+    for panel in panels:
+        for target in panel["targets"]:
+            (name,) = METRIC.findall(target["expr"])
+            assert name in samples, f"{panel['title']}: {name}"
+            known = {*samples[name].labels, "instance", "le"}
+            grouped = re.findall(r"by \(([^)]*)\)", target["expr"])
+            labels = {label.strip() for group in grouped for label in group.split(",")}
+            assert labels <= known, f"{panel['title']}: {labels - known}"
+            assert set(re.findall(r"{{(\w+)}}", target["legendFormat"])) <= labels
+
+
+def test_the_dashboard_has_no_panel_on_another() -> None:
+    panels = json.loads(DASHBOARD.read_text())["panels"]
+    assert len({panel["id"] for panel in panels}) == len(panels)
+    taken = set()
+    for place in (panel["gridPos"] for panel in panels):
+        cells = {
+            (x, y)
+            for x in range(place["x"], place["x"] + place["w"])
+            for y in range(place["y"], place["y"] + place["h"])
+        }
+        assert place["x"] + place["w"] <= 24
+        assert not cells & taken
+        taken |= cells
