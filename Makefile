@@ -11,14 +11,15 @@ ARGS ?=
 WORKERS ?= 2
 BIN := $(VENV)/bin
 SOAK ?= 50
-SOAKED := tests/soak tests/planted tests/promises tests/actors/cluster tests/distributed/consensus
+SOAKED := tests/soak tests/planted tests/promises tests/actors/cluster tests/distributed/consensus \
+	tests/distributed/test_backends.py tests/distributed/test_simulated_cluster.py
 PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet
 
 # Hundreds of tests start an interpreter. Each would compile the whole package anew.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test check format lint types imports snippets reference pages soak bench clean
+.PHONY: help demo services test check format lint types imports snippets reference pages pictures soak bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-9s %s\n", $$1, $$2}' Makefile
@@ -49,9 +50,16 @@ snippets: $(VENV)/.installed-dev ## run what the manual shows
 
 reference: $(VENV)/.installed-dev ## write the API reference anew, from the docstrings
 	$(BIN)/python -m tests.examples.reference
+	$(BIN)/python -m tests.examples.metrics_table
 
 pages: $(VENV)/.installed-dev ## write what programs and commands print into the manual
 	$(BIN)/python -m tests.examples.pages
+
+pictures: $(VENV)/.installed-dev ## take the pictures of the manual anew, with Chromium
+	$(BIN)/python -m tests.viz.dashboard.pictures
+
+services: $(VENV)/.installed-dev ## start a real Redis and a real Kafka, until Ctrl-C
+	@$(BIN)/python -m tests.support.services
 
 soak: $(VENV)/.installed-dev ## try SOAK=50 times as many seeds as continuous integration, for an hour or so
 	HOLON_SOAK=$(SOAK) HOLON_SOAK_SEEDS=10000 $(BIN)/python -m pytest --timeout 7200 $(SOAKED) $(ARGS)

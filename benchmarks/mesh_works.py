@@ -1,14 +1,23 @@
 """The part of the table that is about the service mesh."""
 
-from benchmarks.units import MICROSECONDS, MILLISECONDS, THOUSANDS_PER_S
+from benchmarks.units import MICROSECONDS, MILLISECONDS, PERCENT, SECONDS, THOUSANDS_PER_S, TIMES
 from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 ASK = "holon, plain ask"
+FEW = "holon, 100 services"
 HEALTHY = "holon, all healthy"
+STRATEGIES = ("least-loaded", "round-robin")
 
 
-def _entrant(system: str, size: int, *options: str) -> Entrant:
-    return Entrant(system=system, worker="holon_mesh", size=size, options=options)
+def _entrant(system: str, size: int, *options: str, worker: str = "holon_mesh") -> Entrant:
+    return Entrant(system=system, worker=worker, size=size, options=options)
+
+
+def _simulated(calls: int) -> tuple[Entrant, ...]:
+    """Peak-EWMA, and what other strategies make of the same."""
+    worker = "mesh_simulation"
+    others = (_entrant(f"holon, {name}", calls, name, worker=worker) for name in STRATEGIES)
+    return _entrant(OURS, calls, "peak-ewma", worker=worker), *others
 
 
 MESH_WORKS = (
@@ -27,10 +36,41 @@ MESH_WORKS = (
         targets=(Absolute(bound=5e-6),),
     ),
     Work(
+        name="mesh-change",
+        title="mesh: a node offers one flow more",
+        unit=MICROSECONDS,
+        entrants=(_entrant(OURS, 20_000), _entrant(FEW, 20_000, "few")),
+        targets=(Relative(factor=0.5, peers=(FEW,)),),
+    ),
+    Work(
         name="mesh-slow-server",
         title="mesh: one of ten is slow, 99 of 100",
         unit=MILLISECONDS,
-        entrants=(_entrant(OURS, 40_000), _entrant(HEALTHY, 40_000, "healthy")),
+        entrants=(
+            *_simulated(40_000),
+            _entrant(HEALTHY, 40_000, "peak-ewma", "healthy", worker="mesh_simulation"),
+        ),
         targets=(Relative(factor=0.83, peers=(HEALTHY,)),),
+    ),
+    Work(
+        name="mesh-full-server",
+        title="mesh: calls of one of ten that refuses",
+        unit=PERCENT,
+        entrants=_simulated(40_000),
+        targets=(Absolute(bound=0.02),),
+    ),
+    Work(
+        name="mesh-failing-service",
+        title="mesh: calls seen by one that fails",
+        unit=TIMES,
+        entrants=(_entrant(OURS, 2_400, worker="mesh_simulation"),),
+        targets=(Absolute(bound=1.25),),
+    ),
+    Work(
+        name="mesh-node-killed",
+        title="mesh: p99 is normal after a kill",
+        unit=SECONDS,
+        entrants=(_entrant(OURS, 200, worker="holon_mesh_kill"),),
+        targets=(Absolute(bound=3.0),),
     ),
 )

@@ -26,6 +26,7 @@ PACKAGES = {
     "holon_raft_groups": "holon_actors",
     "holon_raft_restart": "holon_actors",
     "pysyncobj_raft": "pysyncobj",
+    "dask_tasks": "distributed",
 }
 PROGRAMS = {"beam": ("erl", "erlc")}
 

@@ -1,10 +1,10 @@
 """The table: every work, who takes part in it, and what must hold.
 
-The one place to change a target, a size or a peer. Sizes differ by system so that each measurement
-lasts about as long; every value is a rate or a per-item cost, so they compare.
+Sizes differ, so that measurements last about as long; values are rates or per-item costs.
 """
 
-from benchmarks.mesh_works import MESH_WORKS
+from benchmarks.network_works import NETWORK_WORKS
+from benchmarks.observed_works import OBSERVED_WORKS
 from benchmarks.units import (
     GIGABYTES_PER_S,
     KIB,
@@ -18,9 +18,8 @@ from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 # Threads that hand over on every message are faster when they cannot land on two cores.
 PYKKA_PINNED = "Pykka, one core"
-# Stock PySyncObj never flushes its journal; the other does, after each entry.
-PYSYNCOBJ = "PySyncObj, no sync"
-PYSYNCOBJ_SYNCED = "PySyncObj, msync"
+PYSYNCOBJ = "PySyncObj, no sync"  # as it is: it never flushes its journal
+PYSYNCOBJ_SYNCED = "PySyncObj, msync"  # after each entry
 COMMITS = "holon, commands"
 BEFORE = "holon, before"
 LINK = "raw pyzmq, alone"
@@ -396,5 +395,6 @@ WORKS: tuple[Work, ...] = (
         ),
         targets=(Absolute(bound=200_000),),
     ),
-    *MESH_WORKS,
+    *NETWORK_WORKS,
+    *OBSERVED_WORKS,
 )

@@ -42,4 +42,5 @@ def _run_all(pool: Executor, count: int) -> None:
 
 
 if __name__ == "__main__":
-    serve({"engine-inline": thread, "engine-thread": thread, "engine-process": process})
+    works = {"engine-inline": thread, "engine-thread": thread, "engine-process": process}
+    serve(works | {"cluster-tasks": process})

@@ -3,9 +3,10 @@
 mesh-call: calls of a flow in another process through a router, one after another. With the option
 `ask`, questions to an actor of that process instead.
 mesh-pick: finding a service and choosing a node for a call, with 10,000 services on 100 nodes, in
-the order of the services. Ten nodes offer each. How the calls end is reported outside of the time.
-mesh-slow-server: the slowest of 100 simulated calls to ten servers, of which one takes four times
-as long. With the option `healthy`, none does. See `tests/mesh/balancing/queueing.py`.
+the order of the services. Ten nodes offer each. How the calls end is reported outside of the time,
+which is that of the processor.
+mesh-change: one node begins and ends to offer one more of these services. With the option `few`
+there are 100 services.
 """
 
 import asyncio
@@ -14,7 +15,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from time import perf_counter
+from time import perf_counter, thread_time
 
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
 from holon_actors import Actor, ActorSystem, Request, flow, message
@@ -22,13 +23,12 @@ from holon_actors.mesh import MeshNode, Router, StaticDiscovery
 from holon_actors.mesh.balancing import Balancer, Outcome
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.service_table import KnownNode, ServiceTable
-from tests.mesh.balancing.queueing import simulate
 
 SERVICES = 10_000
 NODES = 100
 REPLICAS = 10  # nodes that offer a service
-LOAD = 0.6
-SLOW = {"server-3": 4.0}
+FEW = 100
+UNDER_WAY = 100
 
 
 @message(name="bench.MeshEcho")
@@ -62,18 +62,19 @@ async def _node() -> None:
 async def call(count: int) -> float:
     """Calls per second, or questions."""
     work = _ask if "ask" in options() else _call
-    with _other_process() as endpoint:
+    with other_process() as (_, endpoint):
         async with ActorSystem("bench") as system:
             return await work(system, endpoint, count)
 
 
 @contextmanager
-def _other_process() -> Iterator[str]:
+def other_process() -> Iterator[tuple[subprocess.Popen[str], str]]:
+    """Start a process with a node. Yields it, and where the node is."""
     command = [sys.executable, "-m", "benchmarks.workers.holon_mesh", "node"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
-            yield process.stdout.readline().strip()
+            yield process, process.stdout.readline().strip()
         finally:
             process.kill()
 
@@ -97,45 +98,62 @@ async def _ask(system: ActorSystem, endpoint: str, count: int) -> float:
     return count / (perf_counter() - started)
 
 
-def pick(count: int) -> float:
-    """Seconds for one choice."""
+def _table(services: int) -> tuple[ServiceTable, list[str]]:
+    """The nodes as a router knows them, and the names of the services, which were all called."""
     rng = random.Random(1)
     table = ServiceTable(lambda: Balancer(rng=rng))
-    names = [f"service-{number}" for number in range(SERVICES)]
+    names = [f"service-{number}" for number in range(services)]
     for number in range(NODES):
         node = KnownNode(f"tcp://node-{number}:1")
         offers = tuple(map(Offer, names[number % REPLICAS :: REPLICAS]))
         table.apply(node, Offers("bench", f"node-{number}", True, offers, complete=True), 0.0)
         table.found(node)
     _pick_each(table, names)  # makes the balancers
+    return table, names
+
+
+def pick(count: int) -> float:
+    """Seconds for one choice."""
+    table, names = _table(SERVICES)
     rounds = max(count // SERVICES, 1)
     return sum(_pick_each(table, names) for _ in range(rounds)) / rounds / SERVICES
 
 
-def _pick_each(table: ServiceTable, names: list[str]) -> float:
-    """Seconds for a choice for each service."""
+def change(count: int) -> float:
+    """Seconds for one change of one node."""
+    table, names = _table(FEW if "few" in options() else SERVICES)
+    node = table.nodes["node-0"]
+    others = [name for name in names if name not in node.offers]
     elapsed = 0.0
-    for name in names:
+    for size in (warm_up_size(count), count):
         now = perf_counter()
-        service = table.service(name, None, now)
-        assert service is not None
-        picked = service.balancer.pick(now)
-        elapsed += perf_counter() - now
-        assert picked is not None
-        service.balancer.report(picked, Outcome.SUCCEEDED, now)
+        for number in range(size // 2):
+            name = others[number % FEW % len(others)]
+            table.apply(node, Offers("bench", "node-0", True, (Offer(name),)), now)
+            table.apply(node, Offers("bench", "node-0", True, (), ((name, None),)), now)
+        elapsed = perf_counter() - now
+    return elapsed / count
+
+
+def _pick_each(table: ServiceTable, names: list[str]) -> float:
+    """Seconds of the processor for a choice for each service, with some calls under way."""
+    elapsed = 0.0
+    for at in range(0, len(names), UNDER_WAY):
+        now, picks = perf_counter(), []
+        began = thread_time()
+        for name in names[at : at + UNDER_WAY]:
+            service = table.service(name, None, now)
+            assert service is not None
+            picks.append((service.balancer, service.balancer.pick(now)))
+        elapsed += thread_time() - began
+        for balancer, picked in picks:
+            assert picked is not None
+            balancer.report(picked, Outcome.SUCCEEDED, now)
     return elapsed
-
-
-def slow_server(calls: int) -> float:
-    """Seconds within which 99 of 100 simulated calls end."""
-    if "healthy" in options():
-        # As much of what the servers can do as is asked for with the slow one among them.
-        return simulate("peak-ewma", calls=calls, load=LOAD * 10 / 9.25).percentile_s(99)
-    return simulate("peak-ewma", calls=calls, load=LOAD, slow=SLOW).percentile_s(99)
 
 
 if __name__ == "__main__":
     if sys.argv[1] == "node":
         asyncio.run(_node())
     else:
-        serve({"mesh-call": on_loop(call), "mesh-pick": pick, "mesh-slow-server": slow_server})
+        serve({"mesh-call": on_loop(call), "mesh-pick": pick, "mesh-change": change})

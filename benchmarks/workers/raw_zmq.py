@@ -2,8 +2,8 @@
 
 remote-tell: PUSH to PULL, 100 bytes, one message a frame. remote-ask: DEALER to ROUTER and back,
 each answer awaited before the next question. remote-array: 1 MiB arrays of numpy, `copy=False` at
-both ends, made into arrays again; raft-catch-up is the same. The options `ipc` (the default) and
-`tcp` choose the link.
+both ends, made into arrays again; raft-catch-up and cluster-array are the same. The options `ipc`
+(the default) and `tcp` choose the link.
 """
 
 import subprocess
@@ -147,4 +147,4 @@ if __name__ == "__main__":
         PEERS[sys.argv[1]](*sys.argv[2:])
     else:
         works = {"remote-tell": tell, "remote-ask": ask, "remote-array": array}
-        serve(works | {"raft-catch-up": array})
+        serve(works | {"raft-catch-up": array, "cluster-array": array})

@@ -1,14 +1,20 @@
-"""Ray on one machine: the driver asks an async actor in a worker process."""
+"""Ray on one machine: the driver asks an async actor in a worker process, or runs tasks in two.
 
+Ray stays on loopback. By default it opens a socket to a public name server to learn its address,
+and reports to its makers how it is used.
+"""
+
+import os
 import statistics
 from collections.abc import Iterator
 from contextlib import contextmanager
 from time import perf_counter
 from typing import Any
 
-import ray
-
 from benchmarks.workers._serve import serve, warm_up_size
+
+os.environ |= {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0", "RAY_USAGE_STATS_ENABLED": "0"}
+import ray  # reads them
 
 
 class Peer:
@@ -49,6 +55,16 @@ def _first_answer() -> float:
     return took
 
 
+def tasks(count: int) -> float:
+    """No-op tasks per second, all of them submitted before the first result is read."""
+    with _ray_running():
+        same = ray.remote(lambda value: value)
+        for size in (warm_up_size(count), count):
+            started = perf_counter()
+            assert len(ray.get([same.remote(number) for number in range(size)])) == size
+        return count / (perf_counter() - started)
+
+
 def _with_ray(count: int, at_a_time: int) -> float:
     with _ray_running():
         peer = ray.remote(Peer).options(max_concurrency=1_000).remote()
@@ -81,5 +97,6 @@ if __name__ == "__main__":
             "remote-ask-64": ask_64,
             "remote-ask-1000": ask_1000,
             "process-actor": process_actor,
+            "cluster-tasks": tasks,
         }
     )
