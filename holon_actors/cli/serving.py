@@ -13,7 +13,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, fields
-from typing import Any, Protocol, TypeVar
+from typing import Any, NoReturn, Protocol, TypeVar
 
 import click
 
@@ -56,6 +56,8 @@ class Server(Protocol):
     def ready(self) -> bool: ...
 
     def metrics(self) -> str: ...
+
+    async def serve_forever(self) -> NoReturn: ...
 
     async def drain(self, timeout: float) -> int: ...
 
@@ -132,7 +134,7 @@ async def _serve(
     ):
         announce(server, health)
         try:
-            await asyncio.Event().wait()
+            await server.serve_forever()
         except asyncio.CancelledError:
             task = asyncio.current_task()
             assert task is not None

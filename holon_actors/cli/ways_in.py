@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from typing import Any, Protocol, Self
+from typing import Any, Protocol
 
 from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
 from holon_actors.serving import FlowStatistics
+from holon_actors.serving.life import DRAIN_S, Lifecycle
 from holon_actors.serving.metrics import metrics_text, systems_of
 
 __all__ = ["WayIn", "WaysIn"]
@@ -27,7 +28,7 @@ class WayIn(AbstractAsyncContextManager[Any], Protocol):
     async def drain(self, timeout: float) -> int: ...
 
 
-class WaysIn:
+class WaysIn(Lifecycle):
     """Starts all servers, or none. The engine outlives them."""
 
     def __init__(self, engine: Engine, ways: Mapping[str, WayIn]) -> None:
@@ -59,21 +60,22 @@ class WaysIn:
             systems_of(self),
         )
 
-    async def drain(self, timeout: float) -> int:
+    async def drain(self, timeout: float = DRAIN_S) -> int:
         """Take no new calls anywhere, and wait for those under way. Returns the number of calls
         that had to be cancelled.
         """
         return sum(await asyncio.gather(*(way.drain(timeout) for way in self._ways)))
 
-    async def __aenter__(self) -> Self:
+    async def start(self) -> None:
+        """Start the engine, and then the servers."""
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self._engine)
             for way in self._ways:
                 await stack.enter_async_context(way)
             self._stack = stack.pop_all()
-        return self
 
-    async def __aexit__(self, *error: object) -> None:
+    async def stop(self) -> None:
+        """End the servers, and then the engine."""
         await self._stack.aclose()
 
 

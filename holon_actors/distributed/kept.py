@@ -25,6 +25,7 @@ class ReadKept:
 
     job: str
     start: int
+    stop: int  # tasks that run again may be cut into other slices
 
 
 @message(name="holon.work.SendKept")

@@ -120,7 +120,9 @@ class BatchDone:
 
 @message(name="holon.work.BatchCrashed")
 class BatchCrashed:
-    """The rest of a batch has ended the process that ran it. The worker itself goes on."""
+    """The rest of a batch has begun and will have no results: it has ended the process that ran it,
+    or the worker has given it up. The worker itself goes on.
+    """
 
     lease: int
     reason: str
@@ -165,6 +167,10 @@ class OpenJob:
     # A coordinator that is gone had the job: its tasks may have run.
     seen: bool = False
     baggage: str = ""
+
+    def overdue(self) -> str:
+        """Return the text for `JobTimeout`."""
+        return f"flow {self.flow!r}: not done after {self.timeout_s} s"
 
 
 @message(name="holon.work.AddInput")

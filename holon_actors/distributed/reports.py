@@ -92,4 +92,4 @@ class DescribeJob:
 
 @message(name="holon.work.NotLeading")
 class NotLeading:
-    """Answers questions to a coordinator that does not lead (any more)."""
+    """A coordinator does not lead: its answer to questions, and its notice when it steps down."""

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from types import TracebackType
-from typing import Self
+from typing import Any, NoReturn, Self
 
 from holon_actors.runtime import Engine
 from holon_actors.serving.metrics import metrics_text, systems_of
@@ -51,13 +51,31 @@ class Lifecycle(Startable):
         """
         raise NotImplementedError
 
+    async def serve_forever(self) -> NoReturn:
+        """Wait until the caller is cancelled. Raises the cause if the server cannot go on."""
+        await asyncio.get_running_loop().create_future()
+        raise AssertionError("nobody completes this future")
+
     async def run(self, drain_timeout: float = DRAIN_S) -> int:
         """Start, serve until SIGTERM or Ctrl-C, and end after a drain: `asyncio.run(server.run())`.
         Returns what `drain` does. A second signal ends the drain.
         """
         async with self:
-            await wait_for_signal()
+            await _first_of(wait_for_signal(), self.serve_forever())
             return await self.drain(drain_timeout)
+
+
+async def _first_of(*waits: Coroutine[Any, Any, None]) -> None:
+    """Wait until one of the coroutines returns or raises, and cancel the others."""
+    tasks = [asyncio.ensure_future(wait) for wait in waits]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    for task in done:
+        task.result()
 
 
 class FlowServing(Lifecycle):

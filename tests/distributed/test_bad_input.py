@@ -23,6 +23,7 @@ from holon_actors.distributed import (
     PoisonTask,
     Worker,
 )
+from holon_actors.distributed.client import open_job
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster
 
@@ -134,6 +135,25 @@ def test_a_result_that_cannot_be_sent_names_the_task_and_the_worker() -> None:
         assert "task 7 of flow 'lock', on worker w" in notes(error)
 
     run_cluster(scenario, FLOWS)
+
+
+def test_a_result_that_the_client_cannot_read_names_the_task_and_ends_only_its_job(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def unknown_class(_packed: Any) -> Any:
+        raise CodecError("the class shop.Order is not known here")
+
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        other = await coordinator.submit(doze, 5.0)
+        with monkeypatch.context() as patch:
+            patch.setattr(open_job, "unpack", unknown_class)
+            with pytest.raises(CodecError, match=r"shop\.Order") as raised:
+                async with asyncio.timeout(1.0):
+                    await coordinator.execute(double, 1)
+        assert raised.value.__notes__[-1] == "task 0 of flow 'double'"
+        assert await other == 5.0
+
+    run_cluster(scenario, [double, doze])
 
 
 def test_an_error_of_a_task_names_the_task_and_the_worker() -> None:

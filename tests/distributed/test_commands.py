@@ -14,11 +14,12 @@ import pytest
 from click.testing import CliRunner, Result
 
 from holon_actors.cli.main import cli
-from holon_actors.distributed import CoordinatorClient
+from holon_actors.distributed import CoordinatorClient, CoordinatorUnreachable
 from tests.distributed.processes import Started
 from tests.mesh.processes import holon as in_process
 from tests.mesh.processes import started as started_in_process
 from tests.support import web
+from tests.support.waiting import until
 
 FLOWS = Path(__file__).with_name("cluster_flows.py")
 
@@ -163,6 +164,29 @@ def test_what_goes_wrong_is_one_clear_error(
     assert (ended.exit_code, ended.stdout) == (code, "")
     assert text in ended.stderr
     assert ended.stderr.startswith("error: ")
+
+
+def test_a_coordinator_whose_disk_fails_ends_with_the_cause(tmp_path: Path) -> None:
+    found = f"ipc://{tmp_path}/c.sock"
+    started = Started(
+        "coordinator", "--bind", found, "--members", found, "--data-dir", str(tmp_path / "jobs")
+    )
+    try:
+        psutil.Process(started.process.pid).rlimit(psutil.RLIMIT_FSIZE, (1, 1))
+        asyncio.run(submit_until_it_ends(found, started))
+    finally:
+        code, errors = started.end()
+    assert code == 1
+    assert "has stopped" in errors.splitlines()[-1]
+    assert "File too large" in errors.splitlines()[-1]
+
+
+async def submit_until_it_ends(address: str, coordinator: Started) -> None:
+    async with CoordinatorClient([address]) as client:
+        submitting = asyncio.create_task(client.submit("square", 1))
+        await until(lambda: coordinator.process.poll() is not None)
+    with pytest.raises(CoordinatorUnreachable):
+        await submitting
 
 
 def test_an_address_where_no_coordinator_is_is_named() -> None:

@@ -92,6 +92,26 @@ def test_only_the_lost_slices_run_again() -> None:
     run_cluster(scenario, FLOWS)
 
 
+def test_a_client_that_knows_the_slices_of_before_a_loss_reads_those_of_after_it() -> None:
+    @flow
+    async def large_at_first(data: list[int]) -> list[str]:
+        return [f"{x}" * (1 if x else 300_000) for x in data]
+
+    expected = ["0" * 300_000, *map(str, range(1, 400))]
+
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(large_at_first, list(range(400)), partition="data")
+        await asyncio.sleep(60.0)
+        for name in ("w1", "w2"):
+            sim.crash(name)
+        sim.restart("w1")
+        async with CoordinatorClient("sim://client", system=sim.node("other")) as client:
+            assert await client.job(job.id) == expected
+        assert await job == expected
+
+    run_cluster(scenario, [large_at_first])
+
+
 def test_a_result_that_no_raft_group_would_take_is_read_after_a_change_of_leader() -> None:
     coordinators = [f"sim://{name}?peer={name}" for name in ("c1", "c2", "c3")]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
+from typing import NoReturn
 
 import pytest
 
@@ -70,3 +71,16 @@ async def test_outside_of_the_main_thread_signals_are_left_alone() -> None:
         return False
 
     assert await asyncio.to_thread(lambda: asyncio.run(short()))
+
+
+async def test_a_server_that_cannot_go_on_is_stopped_and_run_raises_the_cause() -> None:
+    class Failing(MeshNode):
+        async def serve_forever(self) -> NoReturn:
+            raise OSError("the disk is full")
+
+    before = signal.getsignal(signal.SIGTERM)
+    node = Failing("a", port=0)
+    with pytest.raises(OSError, match="the disk is full"):
+        await node.run()
+    assert not node.ready
+    assert signal.getsignal(signal.SIGTERM) is before

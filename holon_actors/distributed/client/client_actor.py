@@ -8,11 +8,13 @@ from dataclasses import replace
 from typing import Any
 from weakref import WeakValueDictionary
 
+from holon_transports import CodecError
+
 from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, Terminated
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.distributed.client.open_job import OpenedJob
-from holon_actors.distributed.errors import CoordinatorUnreachable
+from holon_actors.distributed.errors import CoordinatorUnreachable, JobTimeout
 from holon_actors.distributed.messages import (
     CancelJob,
     ClientHello,
@@ -33,6 +35,8 @@ __all__ = ["FIND_S", "ClientActor", "Contact"]
 COORDINATOR = "coordinator"
 ANSWER_S = 10.0
 FIND_S = 30.0
+AGAIN_S = 0.05  # before a question is repeated
+SPARE_S = 2.0  # after a time limit, for the error of the coordinator, which says more
 
 
 class Contact:
@@ -61,7 +65,7 @@ class Contact:
         """Wait until a coordinator leads. Raises `CoordinatorUnreachable`."""
         try:
             async with asyncio.timeout(timeout):
-                if not self.is_stopped:
+                while not self.found.is_set():  # a leader may be lost before this task wakes up
                     await self.found.wait()
         except TimeoutError:
             reasons = "; ".join(f"{url}: {why}" for url, why in self.unreachable.items())
@@ -69,6 +73,25 @@ class Contact:
             raise CoordinatorUnreachable(text) from None
         if self.is_stopped:
             raise _stopped()
+
+    async def wait_changed(self, job: OpenedJob) -> None:
+        """Wait until `job.changed` is set. Raises `CoordinatorUnreachable` if no coordinator leads
+        for `FIND_S`, and `JobTimeout` if no coordinator has ended a job whose time is over.
+        """
+        try:
+            async with asyncio.timeout_at(job.until):
+                if not self.is_found:
+                    await self.find()
+                await job.changed.wait()
+        except TimeoutError:
+            raise JobTimeout(job.opened.overdue()) from None
+
+    def lose_leader(self) -> None:
+        """Wait for the next coordinator that leads. Those who wait for a job wake up for that."""
+        self.leader = None
+        self.found.clear()
+        for job in self.jobs.values():
+            job.changed.set()
 
     @property
     def is_found(self) -> bool:
@@ -96,8 +119,7 @@ class Contact:
                 answer = NotLeading()
             if not isinstance(answer, NotLeading):
                 return answer
-            if self.leader is leader:
-                self.found.clear()  # until another one says that it leads
+            await asyncio.sleep(AGAIN_S)  # the client's actor hears of it too
 
     def job(self, job_id: str) -> OpenedJob | None:
         """Return a job that this client knows."""
@@ -112,6 +134,8 @@ class Contact:
         """Begin a job, or follow one that was begun elsewhere."""
         self.jobs[job.opened.id] = job
         job.may_run = self.leader is not None
+        if job.opened.timeout_s is not None and not job.opened.durable:
+            job.until = asyncio.get_running_loop().time() + job.opened.timeout_s + SPARE_S
         self.send(job.opened if job.opened.flow else FollowJob(job.opened.id))
 
     def follow(self, job: OpenedJob) -> None:
@@ -185,11 +209,15 @@ class ClientActor(Actor):
             case Leading(epoch=epoch) if sender is not None:
                 self._on_leading(epoch, sender)
             case Terminated(ref=ref):
-                if ref == contact.leader:
-                    contact.leader = None
-                    contact.found.clear()
+                self._on_gone(ref)
+            case NotLeading():
+                self._on_gone(sender)
             case _:
                 self.unhandled(message)
+
+    def _on_gone(self, coordinator: ActorRef[Any] | None) -> None:
+        if coordinator == self._contact.leader and not self._contact.is_stopped:
+            self._contact.lose_leader()
 
     def _on_leading(self, epoch: int, sender: ActorRef[Any]) -> None:
         """Follow the leader of the newest epoch. That leader may be linked at two addresses."""
@@ -202,19 +230,27 @@ class ClientActor(Actor):
     def _on_job(self, job: OpenedJob, message: Results | JobOpened | JobEnded) -> None:
         match message:
             case Results():
-                job.on_results(message)
+                self._on_results(job, message)
             case JobEnded():
                 job.on_ended(message)
                 self._contact.end(job)
             case JobOpened():
                 self._on_opened(job, message)
 
+    def _on_results(self, job: OpenedJob, results: Results) -> None:
+        try:
+            job.on_results(results)
+        except CodecError as error:  # a submitted job goes on, for clients that can read it
+            self._contact.send(CancelJob(results.job, withdrawn=True))
+            self._on_job(job, JobEnded(results.job, "failed", 0, describe(error), results.start))
+
     def _on_opened(self, job: OpenedJob, message: JobOpened) -> None:
         if message.opened is not None:
             job.opened, job.total = message.opened, message.total
-        elif job.opened.durable and not job.accepted.is_set():
+        elif job.opened.durable and not job.is_accepted:
             self._contact.send(FollowJob(job.opened.id))
-        job.accepted.set()
+        job.is_accepted = True
+        job.changed.set()
 
     def _follow(self, leader: ActorRef[Any], *, is_new: bool) -> None:
         """Tell a new leader what it does not know of the jobs here."""
@@ -231,7 +267,7 @@ class ClientActor(Actor):
             if is_new and job.may_run:
                 job.opened = replace(job.opened, seen=True)
             job.may_run = True
-            if job.opened.durable and (job.accepted.is_set() or not job.opened.flow):
+            if job.opened.durable and (job.is_accepted or not job.opened.flow):
                 leader.tell(FollowJob(job.opened.id), self.ref)
                 if job.is_cancelled:
                     leader.tell(CancelJob(job.opened.id), self.ref)

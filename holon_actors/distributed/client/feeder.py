@@ -46,7 +46,7 @@ class Feeder:
             if job.is_over:
                 job.check()
                 return
-            await job.changed.wait()
+            await self._contact.wait_changed(job)
 
     def _next_part(self, *, ordered: bool) -> list[Any] | None:
         """Remove and return results that are there, or None."""

@@ -21,6 +21,7 @@ class AtWorker:
     """Stands for a result that is read once it is needed."""
 
     start: int
+    stop: int
 
 
 class OpenedJob:
@@ -32,7 +33,7 @@ class OpenedJob:
     def __init__(self, opened: OpenJob, reduce: Reduce | None = None) -> None:
         self.opened = opened
         self.reduce = reduce  # joins the results of slices
-        self.accepted = asyncio.Event()
+        self.is_accepted = False  # or it has ended
         self.changed = asyncio.Event()
         self.sent = 0  # tasks whose input is on its way or there
         self.sent_bytes = 0  # of their input
@@ -45,6 +46,7 @@ class OpenedJob:
         self.ended: JobEnded | None = None
         self.is_cancelled = False  # here; the coordinator may not know yet
         self.may_run = False  # a coordinator has had it
+        self.until: float | None = None  # when the client waits no longer, by its event loop
         self._input: dict[int, AddInput] = {}
 
     def input_of(self, value: Packed | None, count: int, *, complete: bool) -> AddInput:
@@ -87,7 +89,7 @@ class OpenedJob:
         is_slice = self.opened.slice_of is not None
         for start, stop in message.fresh:
             for first, last in self.received.add(start, stop):
-                part: Any = AtWorker(message.start)
+                part: Any = AtWorker(message.start, message.stop)
                 if not message.is_kept:
                     part = (
                         value if is_slice else value[first - message.start : last - message.start]
@@ -118,7 +120,7 @@ class OpenedJob:
         self.ended = message
         if message.status == "done":
             self.total = message.total
-        self.accepted.set()
+        self.is_accepted = True
         self.changed.set()
 
     @property

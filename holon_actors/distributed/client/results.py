@@ -26,9 +26,10 @@ async def result_of(
     """
     while True:
         while not job.is_over:
+            before = job.received.count
             job.changed.clear()
-            await job.changed.wait()
-            if changed is not None:
+            await contact.wait_changed(job)
+            if changed is not None and job.received.count != before:
                 changed()
         job.check()
         kept = next((first for first in job.results if _is_kept(job, first)), None)
@@ -51,7 +52,7 @@ def _is_kept(job: OpenedJob, first: int) -> bool:
 async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
     """Get a result from its worker. If it is lost, the job is not over any more."""
     stop, part = job.results[first]
-    results = await contact.ask(ReadKept(job.opened.id, part.start), inf)
+    results = await contact.ask(ReadKept(job.opened.id, part.start, part.stop), inf)
     if job.results.get(first) != (stop, part):
         return  # another task has fetched it, or has found it lost
     if results is None:

@@ -93,7 +93,9 @@ class JobVerbs:
         job = OpenedJob(opening, reduce)
         try:
             await self._open(job, data, partition, check)
-            await job.accepted.wait()
+            while not job.is_accepted:
+                job.changed.clear()
+                await self._contact.wait_changed(job)
         except BaseException:
             self._contact.close(job)
             raise
@@ -246,7 +248,7 @@ class JobVerbs:
         for start in range(0, count, size):
             while job.input_bytes > BYTES_AHEAD and job.ended is None and not job.opened.durable:
                 job.changed.clear()
-                await job.changed.wait()
+                await self._contact.wait_changed(job)
             piece = sliced(data, start, start + size)
             for value, length in packed_items(piece, start, job.opened.flow):
                 self._contact.send(job.input_of(value, length, complete=False))

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from itertools import count
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.metrics import read_system
@@ -13,6 +14,7 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.distributed.backends import BackendActor, FlowCode, cluster_at, connect
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
 from holon_actors.distributed.client.verbs import JobVerbs
+from holon_actors.distributed.consensus import MemberStopped
 from holon_actors.distributed.coordinator.coordinator_actor import (
     ACTOR_NAME,
     CoordinatorActor,
@@ -99,7 +101,10 @@ class Coordinator(Lifecycle, JobVerbs):
         self._backend: ActorRef[Any] | None = None
         self._contact = Contact(lambda: self.system.rng)
         self._runner: JobRunner | None = None  # while this coordinator leads
+        self._lease_numbers = count(1)  # of all epochs
         self._draining = False
+        self._failure: BaseException | None = None
+        self._has_failed = asyncio.Event()
 
     @property
     def endpoint(self) -> str | None:
@@ -108,8 +113,26 @@ class Coordinator(Lifecycle, JobVerbs):
 
     @property
     def ready(self) -> bool:
-        """True while a leading coordinator is known, this one or another, unless it drains."""
-        return self._contact.is_found and not self._draining
+        """True while a leading coordinator is known, this one or another, unless this one drains or
+        is out of service.
+        """
+        return self._contact.is_found and not self._draining and self._failure is None
+
+    async def serve_forever(self) -> NoReturn:
+        """Wait until the caller is cancelled. Raises the cause once this coordinator is out of
+        service, such as `MemberStopped` after a disk error. `run` then raises it too.
+        """
+        await self._has_failed.wait()
+        assert self._failure is not None
+        raise self._failure
+
+    def _fail(self, error: BaseException) -> None:
+        """Go out of service. Other coordinators take over."""
+        self._failure = self._failure or error
+        self._has_failed.set()
+        self._runner = None
+        if self._replicated is not None:
+            self._replicated.leave()
 
     def metrics(self) -> str:
         """Return the numbers of workers, jobs and tasks as Prometheus text, with the metrics of the
@@ -131,8 +154,9 @@ class Coordinator(Lifecycle, JobVerbs):
         tell: Callable[[ActorRef[Any], Any], None],
         unreachable: Mapping[str, str],
     ) -> JobRunner:
+        rng = self.system.rng
         self._runner = JobRunner(
-            Scheduler(self._strategy, self._settings, rng=self.system.rng),
+            Scheduler(self._strategy, self._settings, rng=rng, lease_numbers=self._lease_numbers),
             self._store,
             epoch=epoch,
             clock=self.system.loop.time,
@@ -153,7 +177,7 @@ class Coordinator(Lifecycle, JobVerbs):
         self.system._metric_sources[self._read_metrics] = None
         members = () if self._consensus is None else tuple(self._consensus.members)
         self._actor = self.system.spawn(
-            *(CoordinatorActor, self._make_runner, self._workers, members),
+            *(CoordinatorActor, self._make_runner, self._fail, self._workers, members),
             name=ACTOR_NAME if self._cluster is None else None,  # other nodes use no backend
         )
         if self._cluster is not None:
@@ -167,9 +191,14 @@ class Coordinator(Lifecycle, JobVerbs):
             )
             others = store.others
             await store.start()
-            following = store.follow_lead(self._lead)
-            self._following = self.system.loop.create_task(following)
+            self._following = self.system.loop.create_task(self._follow(store))
         self._client = self.system.spawn(ClientActor, self._contact, others, self._actor)
+
+    async def _follow(self, store: ReplicatedStore) -> None:
+        try:
+            await store.follow_lead(self._lead)
+        except MemberStopped as error:
+            self._fail(error)
 
     def _lead(self, epoch: int | None) -> None:
         if epoch is None:
@@ -202,11 +231,12 @@ class Coordinator(Lifecycle, JobVerbs):
         return endpoint_url(self.system.endpoint)
 
     async def stop(self) -> None:
-        """End. Jobs that were not done end too."""
+        """End. Jobs that were not done end too, unless other coordinators go on with them."""
         self._contact.stop()
         self.system._metric_sources.pop(self._read_metrics, None)
         if self._following is not None:
             self._following.cancel()
+            self._lead(None)
         if self._replicated is not None:
             await self._replicated.stop()
         for actor in (self._client, self._actor, self._backend):

@@ -64,9 +64,14 @@ class CoordinatorActor(Actor):
     """Knows the workers and the clients, and has a `JobRunner` while it leads."""
 
     def __init__(
-        self, make_runner: MakeRunner, workers: Sequence[str], members: Sequence[str] = ()
+        self,
+        make_runner: MakeRunner,
+        failed: Callable[[BaseException], None],
+        workers: Sequence[str],
+        members: Sequence[str] = (),
     ) -> None:
         self._make_runner = make_runner
+        self._failed = failed
         self._urls = workers
         self._members = list(members)  # all coordinators, if there are several
         self._epoch = 0
@@ -81,6 +86,11 @@ class CoordinatorActor(Actor):
         for url in self._urls:
             self.spawn(PeerLink, url, WORKER)
         self.schedule(TICK_S, _Tick(), every=TICK_S)
+
+    def restarted(self, error: BaseException) -> None:
+        """End instead: leases and jobs are lost, and peers learn of that by `Terminated`."""
+        self._failed(error)
+        self.stop()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Take in what workers and clients say."""
@@ -194,6 +204,8 @@ class CoordinatorActor(Actor):
 
     def _lead(self, epoch: int | None) -> None:
         if epoch is None:
+            if self._runner is not None:
+                self._tell_clients(NotLeading())
             self._runner = None
             return
         self._epoch = epoch
@@ -202,8 +214,11 @@ class CoordinatorActor(Actor):
             worker.tell(Enlist(epoch), self.ref)
             runner.add_worker(worker, ready)
         runner.resume()
+        self._tell_clients(Leading(epoch))
+
+    def _tell_clients(self, message: Leading | NotLeading) -> None:
         for client in self._clients:
-            client.tell(Leading(epoch), self.ref)
+            client.tell(message, self.ref)
 
     def _send(self, ref: ActorRef[Any], message: Any) -> None:
         ref.tell(message, self.ref)

@@ -42,7 +42,6 @@ from holon_actors.distributed.messages import (
     JobEnded,
     JobOpened,
     OpenJob,
-    Results,
     WorkerReady,
 )
 from holon_actors.distributed.packed import size_of
@@ -228,7 +227,7 @@ class JobRunner:
         opened = replace(stored.opened, others=None, context=None)
         self._tell(client, JobOpened(job_id, opened, stored.total))
         for each in stored.results:
-            self._tell(client, _results_of(job_id, each))
+            self._tell(client, each.for_client(job_id))
         if stored.status != "running":
             place = (stored.task, stored.worker)
             ended = JobEnded(job_id, stored.status, stored.total, stored.error, *place)
@@ -314,7 +313,7 @@ class JobRunner:
             if error is not None:
                 self._fail(job, described(error), results.start, "")
                 return
-            message = _results_of(job.opened.id, results, self._scheduler.wanted(job.opened.id))
+            message = results.for_client(job.opened.id, self._scheduler.wanted(job.opened.id))
             for follower in job.followers:
                 self._tell(follower, message)
             for span in results.fresh:
@@ -355,6 +354,8 @@ class JobRunner:
         self._crew.cancel(self._scheduler.remove_job(job.opened.id))
 
         def told(error: BaseException | None) -> None:
+            if isinstance(error, JobNotKept):
+                return  # the next coordinator that leads says how the job ends
             stored = self._store.table.jobs.get(job.opened.id)
             if self._ending.pop(job.opened.id, None) and stored and not error:
                 self._retention.add(stored)
@@ -384,7 +385,7 @@ class JobRunner:
             self._send(lease)
         for job in self._watch.late(now):
             flow = job.opened.flow, job.opened.version
-            text = f"flow {job.opened.flow!r}: not done after {job.opened.timeout_s} s"
+            text = job.opened.overdue()
             if not self._scheduler.has_workers(flow):
                 text += f"; {self._crew.no_workers(*flow)}"
             self._fail(job, described(JobTimeout(text)), None, "")
@@ -392,8 +393,3 @@ class JobRunner:
             self._fail(
                 job, described(self._crew.no_workers(job.opened.flow, job.opened.version)), None, ""
             )
-
-
-def _results_of(job_id: str, stored: StoredResults, wanted: int = 0) -> Results:
-    span = stored.start, stored.stop
-    return Results(job_id, *span, stored.fresh, stored.results, wanted, bool(stored.kept))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Any
 
 from holon_actors.actors import message
-from holon_actors.distributed.messages import AddInput, OpenJob
+from holon_actors.distributed.messages import AddInput, OpenJob, Results
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import JobTrace, LogLine
 from holon_actors.distributed.scheduling import Span, Spans
@@ -37,6 +37,11 @@ class StoredResults:
     results: Packed | None
     kept: str = ""  # the key, if they are at a worker
     worker: str = ""
+
+    def for_client(self, job: str, wanted: int = 0) -> Results:
+        """Return the message that tells a client these results."""
+        span = self.start, self.stop
+        return Results(job, *span, self.fresh, self.results, wanted, bool(self.kept))
 
 
 @message(name="holon.work.JobAccepted")

@@ -38,7 +38,8 @@ class KeptReads:
         """Ask the worker for a result. `answer` gets None if it is lost, once the job runs."""
         stored = self._store.table.jobs.get(wanted.job)
         results = [] if stored is None else stored.results
-        part = next((each for each in results if each.start == wanted.start and each.kept), None)
+        span = wanted.start, wanted.stop
+        part = next((x for x in results if x.kept and (x.start, x.stop) == span), None)
         if part is None:
             answer(None)  # somebody has found out before
             return

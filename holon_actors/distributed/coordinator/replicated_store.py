@@ -7,13 +7,14 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.remote.endpoints import named_peer
 from holon_actors.distributed.consensus import (
     EventsLost,
     LeaderChanged,
+    MemberStopped,
     NoLeader,
     OutcomeUnknown,
     ProposalTooLarge,
@@ -78,6 +79,7 @@ class ReplicatedStore:
         )
         self._epoch = 0
         self._tasks: set[asyncio.Task[None]] = set()
+        self._closing: asyncio.Task[None] | None = None
 
     @property
     def table(self) -> JobTable:
@@ -92,11 +94,16 @@ class ReplicatedStore:
         """Stop the member."""
         for task in self._tasks:
             task.cancel()
-        await self._group.close()
+        await self.leave()
 
-    async def follow_lead(self, lead: Callable[[int | None], None]) -> None:
+    def leave(self) -> asyncio.Task[None]:
+        """Begin to stop the member, once. If it leads, another one takes over."""
+        self._closing = self._closing or self._system.loop.create_task(self._group.close())
+        return self._closing
+
+    async def follow_lead(self, lead: Callable[[int | None], None]) -> NoReturn:
         """Call `lead` with an epoch whenever this member begins to lead, and with None when it does
-        no longer. Returns when the member is out of service.
+        no longer. Raises `MemberStopped` when the member is out of service.
         """
         async with self._group.watch() as events:
             await self._begin_lead(lead)
@@ -105,6 +112,7 @@ class ReplicatedStore:
                     lead(None)
                     await self._begin_lead(lead)
         lead(None)
+        await self._group.serve_forever()
 
     def _leads(self, term: int) -> bool:
         return self._group.leader == self._own and self._group.status().term == term
@@ -139,12 +147,14 @@ class ReplicatedStore:
             what = f"job of flow {made.job.flow!r}" if isinstance(made, JobAccepted) else "task"
             text = f"{what}: {error}; pass a path or an address that all workers can read"
             then(InputTooLarge(text))
-        except (NoLeader, OutcomeUnknown) as error:
+        except (NoLeader, OutcomeUnknown, MemberStopped) as error:
             then(JobNotKept(str(error)))
         except Exception as error:  # noqa: BLE001  # whatever it is, the caller has to know
             then(error)
         else:
-            then(None if counts else JobNotKept("another coordinator leads"))
+            # If the next leader has committed the change, the table here may still lack it.
+            is_kept = counts and self._leads(change.epoch)
+            then(None if is_kept else JobNotKept("another coordinator leads"))
 
     async def _settled(self, change: Change) -> Any:
         """Propose a change until it is known what became of it. To make one twice does no harm.

@@ -114,6 +114,19 @@ class JobTasks:
         else:
             self.pace_s += _PACE_WEIGHT * (pace_s - self.pace_s)
 
+    def finish(self, start: int, stop: int, threshold: int) -> list[Span]:
+        """Take in that tasks have results. Returns those that count, as they had none before.
+
+        A slice has one result for all its elements. If other slices have done some of them, as
+        after the loss of a copy, it does not count, and the rest waits again.
+        """
+        if self.plan.partition and self.done.missing(start, stop) != [(start, stop)]:
+            self.put_back(start, stop, threshold)
+            return []
+        self.waiting.remove(start, stop)  # if its copy was lost meanwhile
+        self.suspects.remove(start, stop)
+        return self.done.add(start, stop)
+
     def put_back(self, start: int, stop: int, threshold: int) -> list[Span]:
         """Let tasks wait again that are not done. Returns those that have ended `threshold`
         workers, and are not tried again.

@@ -47,14 +47,16 @@ class Scheduler:
         settings: SchedulingSettings | None = None,
         *,
         rng: UniformSource,
+        lease_numbers: Iterator[int] | None = None,
     ) -> None:
+        """Schedulers that follow each other share `lease_numbers`, as answers may come late."""
         check_strategy(strategy)
         self._settings = settings or SchedulingSettings()
         self._by_key = strategy == "consistent-hash"
         self._choose = STRATEGIES[strategy]()
         self._seat_settings = BalancerSettings()
         self._rng = rng
-        self._numbers = count(1)
+        self._numbers = lease_numbers or count(1)
         self.jobs: dict[str, JobTasks] = {}
         self.workers: dict[str, WorkerLoad] = {}
         self.leases: dict[int, Lease] = {}
@@ -284,9 +286,8 @@ class Scheduler:
             return []
         job = lease.job
         lease.left.remove(start, stop)
-        fresh = job.done.add(start, stop)
-        job.waiting.remove(start, stop)  # if its copy was lost meanwhile
-        job.suspects.remove(start, stop)
+        fresh = job.finish(start, stop, self._settings.poison_threshold)
+        self._queue(job)
         if took_s is not None:
             job.note_pace(lease.span[1] - lease.span[0], took_s)
         if not lease.left.count:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -127,14 +126,16 @@ class BatchRunner:
             case Code.OVERLOADED | Code.DRAINING | Code.NOT_FOUND:
                 retry_s = answer.retry_after or 0.0
                 self._send(BatchRefused(self._message.lease, str(answer.error), retry_s))
+            case Code.CANCELLED:  # by a drain that took too long
+                self._send(BatchCrashed(self._message.lease, "the worker has cancelled the task"))
             case _ if isinstance(answer.error, WorkerCrashed):
                 self._send(BatchCrashed(self._message.lease, str(answer.error)))
             case _ if isinstance(answer.error, _OF_EXECUTIONS) and self._may_split():
                 self._one_by_one = True
                 self._run_rest()
             case _:
-                error = answer.error or asyncio.CancelledError("the worker has cancelled the task")
-                self._done(self._next, None, error)
+                assert answer.error is not None
+                self._done(self._next, None, answer.error)
 
     def _may_split(self) -> bool:
         """Return whether the tasks that ran together may run again, one at a time."""

@@ -11,6 +11,7 @@ from typing import Any
 from holon_actors.actors import Actor, ActorRef, Terminated
 from holon_actors.distributed.kept import DropKept, KeptResults, KeptSent, SendKept
 from holon_actors.distributed.messages import (
+    BatchCrashed,
     BatchDone,
     BatchRefused,
     CancelBatch,
@@ -92,11 +93,17 @@ class WorkerActor(Actor):
             case _:
                 self.unhandled(message)
 
+    def restarting(self, error: BaseException, message: Any) -> None:
+        """Give up the batches, of which the next instance knows nothing."""
+        for coordinator, lease in self._running:
+            coordinator.tell(BatchCrashed(lease, repr(error)), self.ref)
+        self.stopped()
+
     def stopped(self) -> None:
         """Cancel what is left."""
         logging.getLogger().removeHandler(self._capture)
-        for runner in list(self._running.values()):
-            runner.cancel()
+        for key in list(self._running):
+            self._cancel(key)
 
     def _offer(self, coordinator: ActorRef[Any]) -> None:
         if self._leaving:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 import pytest
 
 from holon_actors import flow
 from holon_actors.distributed import Coordinator, JobNotFound, Progress
+from holon_actors.distributed.worker.batch_runner import BatchRunner
 from holon_actors.serving import ServerDraining
-from holon_actors.testing import Simulation
+from holon_actors.testing import Simulation, eventually
 from tests.distributed.kit import run_cluster
 
 
@@ -89,3 +91,55 @@ def test_a_job_is_cancelled_by_its_id_and_only_while_it_runs() -> None:
             await coordinator.cancel("unknown")
 
     run_cluster(scenario, [nap])
+
+
+def test_a_late_answer_of_an_old_epoch_is_not_taken_for_that_of_another_task() -> None:
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        assert await coordinator.execute(nap, 0.0) == 0.0
+        both = asyncio.gather(coordinator.execute(nap, 0.1), coordinator.execute(nap, 5.0))
+        await asyncio.sleep(0.05)
+        sim.network.hold("w1", "client", one_way=True)
+        await asyncio.sleep(0.1)  # the first answer is on its way
+        coordinator._lead(None)
+        coordinator._lead(2)
+        await asyncio.sleep(0.05)
+        sim.network.release("w1", "client", one_way=True)
+        assert await both == [0.1, 5.0]
+
+    run_cluster(scenario, [nap], workers=1)
+
+
+def test_no_element_counts_twice_when_the_copy_of_a_slow_slice_is_cut_anew() -> None:
+    data = list(range(20_000))
+
+    @flow
+    async def slow_at_the_end(numbers: list[int]) -> int:
+        await asyncio.sleep(20.0 if data[-1] in numbers else 0.0001 * len(numbers))
+        return sum(numbers)
+
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(slow_at_the_end, data, partition="numbers", reduce=sum)
+        assert coordinator._runner is not None
+        leases = coordinator._runner.scheduler.leases
+        copies = await eventually(lambda: [x for x in leases.values() if x.is_copy], within=10)
+        sim.crash(copies[0].worker.name)
+        assert await job == sum(data)
+
+    run_cluster(scenario, [slow_at_the_end], workers=3)
+
+
+def test_the_tasks_of_a_worker_whose_actor_restarts_run_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def fail_once(_runner: Any) -> None:
+        monkeypatch.undo()
+        raise RuntimeError("a bug")
+
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        running = await coordinator.submit(nap, 5.0)
+        await asyncio.sleep(1.0)
+        monkeypatch.setattr(BatchRunner, "begin", fail_once)
+        async with asyncio.timeout(60.0):
+            assert await asyncio.gather(running, coordinator.execute(nap, 1.0)) == [5.0, 1.0]
+
+    run_cluster(scenario, [nap], workers=1)

@@ -13,8 +13,11 @@ from holon_actors.distributed import (
     Coordinator,
     CoordinatorClient,
     CoordinatorUnreachable,
+    JobCancelled,
+    JobTimeout,
 )
-from holon_actors.distributed.consensus import RaftGroup
+from holon_actors.distributed.consensus import MemberStopped, RaftGroup
+from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.kit import working
 
@@ -26,6 +29,12 @@ MEMBERS = [f"sim://{name}?peer={name}" for name in NAMES]
 async def slow(x: int) -> int:
     await asyncio.sleep(1.0)
     return 2 * x
+
+
+@flow
+async def doze(seconds: float) -> float:
+    await asyncio.sleep(seconds)
+    return seconds
 
 
 class Coordinators:
@@ -145,6 +154,140 @@ def test_a_client_says_so_when_all_coordinators_are_gone() -> None:
             await asyncio.sleep(10.0)
             with pytest.raises(CoordinatorUnreachable, match="sim://c1"):
                 await client.execute(slow, 1)
+
+    Simulation(1).run(scenario)
+
+
+async def submit_all(client: CoordinatorClient, count: int) -> list[float]:
+    """Submit a job in each millisecond, and return their results."""
+
+    async def later(number: int) -> Any:
+        await asyncio.sleep(number / 1_000)
+        return await (await client.submit(doze, number / 1_000))
+
+    return await asyncio.gather(*map(later, range(count)))
+
+
+@pytest.mark.parametrize("end", ["is stopped", "has a disk error"])
+def test_no_job_fails_with_a_leader_that(end: str) -> None:
+    async def scenario(sim: Simulation) -> None:
+        coordinators = Coordinators(sim, doze, slots=100)
+        async with CoordinatorClient(MEMBERS, system=sim.node("client")) as client:
+            assert await client.execute(doze, 0.0) == 0.0
+            leader = await eventually(lambda: coordinators.leader, within=30)
+            results = asyncio.create_task(submit_all(client, 100))
+            await asyncio.sleep(0.05)
+            if end == "is stopped":
+                await coordinators.running[leader].stop()
+            else:
+                sim.disk(leader).fail_next("sync")
+            assert await results == [number / 1_000 for number in range(100)]
+
+    for seed in range(3):
+        Simulation(seed).run(scenario)
+
+
+def test_a_coordinator_whose_disk_fails_is_not_ready_and_ends_with_the_cause() -> None:
+    async def scenario(sim: Simulation) -> None:
+        coordinators = Coordinators(sim)
+        async with CoordinatorClient(MEMBERS, system=sim.node("client")) as client:
+            assert await client.execute(slow, 1) == 2
+            name = next(name for name in NAMES if name != coordinators.leader)
+            follower = coordinators.running[name]
+            assert follower.ready
+            sim.disk(name).fail_next("sync")
+            assert await (await client.submit(slow, 2)) == 4
+            assert not follower.ready
+            with pytest.raises(MemberStopped, match="sync"):
+                await follower.serve_forever()
+
+    Simulation(1).run(scenario)
+
+
+def test_a_leader_whose_actor_fails_leaves_its_jobs_to_the_others(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def fail_once(_runner: JobRunner) -> None:
+        monkeypatch.undo()
+        raise RuntimeError("a bug")
+
+    async def scenario(sim: Simulation) -> None:
+        coordinators = Coordinators(sim, doze)
+        async with CoordinatorClient(MEMBERS, system=sim.node("client")) as client:
+            job = await client.submit(doze, 5.0)
+            leader = coordinators.running[coordinators.leader or ""]
+            monkeypatch.setattr(JobRunner, "tick", fail_once)
+            async with asyncio.timeout(60.0):
+                assert await job == 5.0
+            assert not leader.ready
+            with pytest.raises(RuntimeError, match="a bug"):
+                await leader.serve_forever()
+            await leader.stop()
+
+    Simulation(1).run(scenario)
+
+
+def test_an_end_that_the_group_has_not_stored_is_told_to_nobody() -> None:
+    async def scenario(sim: Simulation) -> None:
+        coordinators = Coordinators(sim, doze)
+        async with CoordinatorClient(MEMBERS, system=sim.node("client")) as client:
+            job = await client.submit(doze, 1_000.0, id="a")
+            await asyncio.sleep(1.0)
+            leader = coordinators.leader or ""
+            others = [name for name in NAMES if name != leader]
+            for name in others:
+                sim.crash(name)
+            job.cancel()
+            await asyncio.sleep(15.0)
+            assert job.status == "running"
+            sim.crash(leader)  # the only one that knows of the end
+            for name in others:
+                sim.restart(name)
+            with pytest.raises(JobCancelled):
+                await job
+            assert (await client.describe("a")).info.status == "cancelled"
+
+    Simulation(1).run(scenario)
+
+
+@pytest.mark.parametrize("lost", ["all", "the followers"])
+def test_nobody_waits_without_end_when_no_coordinator_leads(lost: str) -> None:
+    async def scenario(sim: Simulation) -> None:
+        coordinators = Coordinators(sim, doze, slots=4)
+        async with CoordinatorClient(MEMBERS, system=sim.node("client")) as client:
+            job = await client.submit(doze, 20.0)
+            names = [name for name in NAMES if lost == "all" or name != coordinators.leader]
+            for name in names:
+                sim.crash(name)
+            waits = [
+                job,
+                client.execute(doze, 20.0),
+                client.submit(doze, 20.0),
+                anext(client.map(doze, [20.0])),
+            ]
+            async with asyncio.timeout(40.0):
+                errors = await asyncio.gather(*waits, return_exceptions=True)
+            assert [type(error) for error in errors] == [CoordinatorUnreachable] * 4
+            for name in names:
+                sim.restart(name)
+            assert await job == 20.0  # it was accepted
+
+    Simulation(1).run(scenario)
+
+
+def test_a_time_limit_goes_on_while_no_coordinator_leads() -> None:
+    async def scenario(sim: Simulation) -> None:
+        Coordinators(sim, doze)
+        async with CoordinatorClient(MEMBERS, system=sim.node("client")) as client:
+            await client.wait_reachable()
+            began = sim.time()
+            running = asyncio.create_task(client.execute(doze, 100.0, timeout=5.0))
+            await asyncio.sleep(1.0)
+            for name in NAMES:
+                sim.crash(name)
+            with pytest.raises(JobTimeout, match=r"'doze': not done after 5\.0 s"):
+                await running
+            assert sim.time() - began < 8.0
 
     Simulation(1).run(scenario)
 

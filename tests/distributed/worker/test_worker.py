@@ -128,6 +128,23 @@ async def test_a_worker_that_is_told_to_end_finishes_its_tasks(coordinator: Coor
     assert await running == 0
 
 
+async def test_tasks_that_outlast_the_drain_of_their_worker_go_to_another_one(
+    coordinator: Coordinator,
+) -> None:
+    begun = asyncio.Event()
+
+    async def endless(x: int) -> None:
+        begun.set()
+        await asyncio.Event().wait()
+
+    async with joining(coordinator, {"work": endless}) as leaving:
+        result = asyncio.create_task(coordinator.execute("work", 5))
+        await begun.wait()
+        async with joining(coordinator, {"work": lambda x: 2 * x}):
+            assert await leaving.drain(0.0) == 1
+            assert await result == 10
+
+
 async def test_a_worker_may_come_back_under_its_name(coordinator: Coordinator) -> None:
     for _ in range(3):
         async with joining(coordinator, [square], name="same"):
