@@ -117,8 +117,13 @@ class MemoryStore:
 
     def _oldest(self) -> str:
         """Return the next key to drop. A running call keeps its record, unless all are running."""
-        done = (key for key, (record, _) in self._records.items() if record.state != "running")
-        return next(done, next(iter(self._records)))
+        now = self._clock()
+        over = (
+            key
+            for key, (record, ends_at) in self._records.items()
+            if record.state != "running" or now >= ends_at
+        )
+        return next(over, next(iter(self._records)))
 
 
 _NOTHING = Record("", "lost")

@@ -108,7 +108,7 @@ class FlowServer:
                 if call.idempotency_key is None or self._answers is None or put is not None:
                     answer = await self._run(call, served, put)
                 else:
-                    run = partial(self._run, call, served, put)
+                    run = partial(self._run_with_key, call, served)
                     answer = await self._answers.once(call.idempotency_key, call, served, run)
             except Exception as error:  # noqa: BLE001  # of the store of answers
                 answer = Answer(Code.FAILED, error=error)
@@ -146,8 +146,7 @@ class FlowServer:
 
     def _found(self, call: Call) -> ServedFlow | Answer:
         if self._draining and (self._cancelling or not call.nested):
-            error = ServerDraining(DRAIN_RETRY_S)
-            return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
+            return _refusal()
         try:
             return self.catalog.find(call.flow, call.version)
         except FlowNotServed as error:
@@ -169,6 +168,11 @@ class FlowServer:
         self._in_flight -= 1
         if self._draining and not self._in_flight:
             self._idle.set()
+
+    async def _run_with_key(self, call: Call, served: ServedFlow) -> Answer:
+        if self._cancelling:  # while the key was looked up: nobody would cancel this flow
+            return _refusal()
+        return await self._run(call, served, None)
 
     async def _run(self, call: Call, served: ServedFlow, put: Put | None) -> Answer:
         execution = self._begun(call, served, put)
@@ -266,12 +270,18 @@ class FlowServer:
                 await self._idle.wait()
         except TimeoutError:
             self._cancelling = True
+            if self._answers is not None:
+                self._answers.hurry()
             left = tuple(self._running)
             for execution in left:
                 execution.cancel()
             await self._idle.wait()
             return len(left)
         return 0
+
+
+def _refusal() -> Answer:
+    return Answer(Code.DRAINING, error=ServerDraining(DRAIN_RETRY_S), retry_after=DRAIN_RETRY_S)
 
 
 def _outcome(execution: Execution[Any], served: Flow[Any, Any]) -> Answer:

@@ -12,6 +12,7 @@ from typing import Any, Protocol
 from holon_transports import codec
 
 from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.flows import FlowInputError
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, StoreUnavailable
@@ -23,6 +24,8 @@ HOLD_S = 10.0  # longer: a key of a server that died is free later; shorter: mor
 KEEP_S = 24 * 3600.0
 ASK_AGAIN_S = 0.5
 STORE_RETRY_S = 1.0
+STORE_WAIT_S = 30.0  # for one step of the store
+LAST_WAIT_S = 1.0  # the same, once a drain has taken too long
 
 _logger = logging.getLogger("holon_actors")
 
@@ -44,14 +47,39 @@ class StoredAnswers:
         self._store = store
         self._encoding: Encoding = codec if encoding is None else encoding
         self._keep_s = keep
+        self._wait_s = STORE_WAIT_S
+        self._limits: dict[asyncio.Timeout, None] = {}  # of the steps under way
+
+    def hurry(self) -> None:
+        """Wait only briefly for the store from now on, as the server has to end."""
+        self._wait_s = LAST_WAIT_S
+        ends_at = asyncio.get_running_loop().time() + LAST_WAIT_S
+        for limit in self._limits:
+            if not limit.expired():
+                limit.reschedule(min(ends_at, limit.when() or ends_at))
+
+    @asynccontextmanager
+    async def _in_time(self, timeout_s: float | None = None) -> AsyncIterator[None]:
+        """Limit a step of the store, which may be away. Raises `TimeoutError`."""
+        wait_s = self._wait_s if timeout_s is None else min(timeout_s, self._wait_s)
+        async with asyncio.timeout(wait_s) as limit:
+            self._limits[limit] = None
+            try:
+                yield
+            finally:
+                del self._limits[limit]
 
     async def once(
         self, key: str, call: Call, served: ServedFlow, run: Callable[[], Awaitable[Answer]]
     ) -> Answer:
         """Run the call, unless its key is known."""
-        fingerprint = self._fingerprint(call, served)
         try:
-            async with asyncio.timeout(call.timeout):  # a store that is away may take longer
+            fingerprint = self._fingerprint(call, served)
+        except Exception as error:  # noqa: BLE001  # whatever an encoding raises
+            reason = f"it cannot be used with an idempotency key: {error}"
+            return Answer(Code.INVALID_INPUT, error=FlowInputError(served.name, None, reason))
+        try:
+            async with self._in_time(call.timeout):
                 record = await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
         except Exception as error:  # noqa: BLE001  # whatever a store raises
             _logger.warning("an idempotency key could not be looked up: %r", error)
@@ -59,11 +87,12 @@ class StoredAnswers:
             return Answer(Code.OVERLOADED, error=away, retry_after=STORE_RETRY_S)
         if record is not None:
             return self._answer_of(key, record, fingerprint, served)
+        answer = Answer(Code.CANCELLED)  # if it stays so, nobody will know what became of the call
         try:
             async with self._held(key):
                 answer = await run()
-        except BaseException:
-            await self._store.renew(key, 0.0)  # nobody will know what became of the call
+        except (Exception, asyncio.CancelledError):
+            await self._stored(key, answer)
             raise
         return await self._stored(key, answer)
 
@@ -95,15 +124,24 @@ class StoredAnswers:
                 answer = Answer(Code.FAILED, error=error)
                 data = self._encoded(answer)
         try:
-            if data:
-                await self._store.finish(key, data, self._keep_s)
-            elif answer.code is Code.INVALID_INPUT or answer.code.has_not_begun:
-                await self._store.forget(key)
-            else:
-                await self._store.renew(key, 0.0)
+            await self._write(key, answer.code, data)
+        except asyncio.CancelledError:
+            if data:  # the caller has left, and may come back for the answer
+                await self._write(key, answer.code, data)
+            raise
+        return answer
+
+    async def _write(self, key: str, code: Code, data: bytes) -> None:
+        try:
+            async with self._in_time():
+                if data:
+                    await self._store.finish(key, data, self._keep_s)
+                elif code is Code.INVALID_INPUT or code.has_not_begun:
+                    await self._store.forget(key)
+                else:
+                    await self._store.renew(key, 0.0)
         except Exception as error:  # noqa: BLE001  # the flow has run: its caller gets the answer
             _logger.warning("the answer of an idempotency key could not be stored: %r", error)
-        return answer
 
     def _fingerprint(self, call: Call, served: ServedFlow) -> str:
         data = self._encoding.dumps([served.name, served.version, call.json or call.input])

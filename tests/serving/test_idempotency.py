@@ -71,3 +71,15 @@ async def test_large_answers_do_not_fill_the_memory() -> None:
         "f", "done", b"longer than all"
     )
     assert await store.begin("new", "f", 10.0, again=False) is None
+
+
+async def test_a_full_store_drops_lost_calls_before_newer_answers() -> None:
+    clock = Clock()
+    store = MemoryStore(clock, max_size=3)
+    for key in ("lost", "lost too"):
+        await store.begin(key, "f", 10.0, again=False)
+    clock.now = 10.0
+    for key in ("old", "new"):
+        await store.begin(key, "f", 10.0, again=False)
+        await store.finish(key, b"", 60.0)
+    assert await store.begin("old", "f", 10.0, again=False) == Record("f", "done")

@@ -138,3 +138,22 @@ async def test_what_the_caller_has_is_not_sent_again(browser: Browser, known: st
     assert (await browser.send("GET", "/echo?value=5", **sent))[:2] == (304, b"")
     assert (await browser.send("GET", "/echo?value=6", if_none_match='"other"'))[:2] == (200, 6)
     assert (await browser.send("POST", "/echo", 5, **sent))[:2] == (200, 5)
+
+
+@pytest.mark.parametrize(
+    ("body", "kind"),
+    [(b"[" * 200 + b"]" * 200, "application/json"), (msgpack.packb({b"bytes": 1}), MSGPACK)],
+    ids=["deep", "odd key"],
+)
+async def test_an_input_that_cannot_be_kept_with_a_key_is_no_error_of_the_server(
+    browser: Browser, body: bytes, kind: str
+) -> None:
+    sent = {"content_type": kind, "idempotency_key": "k"}
+    status, problem, _ = await browser.send("POST", "/echo", body, **sent)
+    assert (status, "idempotency key" in problem["detail"]) == (422, True)
+
+
+async def test_a_number_that_json_lacks_is_null_in_a_kept_answer_too(browser: Browser) -> None:
+    for _ in range(2):
+        found = await browser.send("POST", "/echo", b"[1e999]", idempotency_key="k")
+        assert found[:2] == (200, [None])
