@@ -164,8 +164,8 @@ def _field(
 
 def _read_many(field: _Field, found: Any) -> Any:
     read = field.read
-    if field.many == "map":
-        return {key: found[key] if read is None else read(found[key]) for key in found}
+    if field.many == "map":  # its own order differs from one process to the next
+        return {key: found[key] if read is None else read(found[key]) for key in sorted(found)}
     return list(found) if read is None else [read(item) for item in found]
 
 

@@ -27,7 +27,8 @@ def read_value(message: Any) -> Any:
         case "list_value":
             return [read_value(item) for item in message.list_value.values]
         case "struct_value":
-            return {key: read_value(item) for key, item in message.struct_value.fields.items()}
+            fields = message.struct_value.fields  # its order differs from one process to the next
+            return {key: read_value(fields[key]) for key in sorted(fields)}
     return None
 
 

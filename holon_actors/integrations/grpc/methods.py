@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
@@ -28,6 +29,8 @@ __all__ = ["Methods"]
 
 _KEY_MAX = 255  # characters of an idempotency key
 _BUILT_IN = (struct_pb2, health_pb2, reflection_pb2)
+
+_log = logging.getLogger("holon_actors")
 
 
 class Methods:
@@ -130,6 +133,8 @@ class _Method:
             return Answer(Code.INVALID_INPUT, error=error)
         if put is None and call.idempotency_key is None:
             return await self._begun(call)
+        if put is None:
+            call.convert = self._as_replied
         return await self._flows.answer(call, put)
 
     async def _begun(self, call: Call) -> Answer:
@@ -172,6 +177,13 @@ class _Method:
             baggage=metadata.get("baggage", ""),
         )
 
+    def _as_replied(self, result: Any) -> Any:
+        """Return a result as its reply has it. Its JSON form would lose some values."""
+        try:
+            return self._reply.read(self._reply.write_only("result", result))["result"]
+        except Misfit:
+            return result  # `_encoded` tells each caller
+
     def _encoded(self, result: Any) -> bytes:
         """Return the reply with a result. Raises `Misfit`."""
         message = self._reply.write_only("result", result)
@@ -181,5 +193,7 @@ class _Method:
             raise Misfit("too large for a message", ("result",)) from None
 
     async def _abort(self, answer: Answer, context: grpc.aio.ServicerContext) -> None:
+        if answer.code is Code.FAILED:
+            _log.error("flow %r has failed", self._served.name, exc_info=answer.error)
         status = status_of(answer, self._served.name)
         await context.abort_with_status(rpc_status.to_status(status))

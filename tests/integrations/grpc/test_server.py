@@ -120,17 +120,21 @@ async def test_a_call_without_a_deadline_gets_one(server: GrpcServer) -> None:
     async with grpc.aio.insecure_channel(server.address) as channel:
         assert len(await channel.unary_unary("/holon.Flows/left")(b"")) == 9  # a double
     async with GrpcClient(server.address) as client:
-        assert 1 < await client.call("left", timeout=5) <= 5
+        assert 30 < await client.call("left", timeout=500) < 510  # gRPC rounds it up
 
 
 async def test_a_deadline_and_a_caller_that_leaves_end_the_flow(client: GrpcClient) -> None:
-    with pytest.raises(GrpcCallTimeout):
-        await client.call("sleep", timeout=0.2)
-    await until(lambda: seen == ["began", "ended"])
     leaving = asyncio.ensure_future(client.call("sleep"))
-    await until(lambda: len(seen) == 3)
+    await until(lambda: seen)
     leaving.cancel()
-    await until(lambda: len(seen) == 4)
+    await until(lambda: seen == ["began", "ended"])
+    seen.clear()
+    timeout = 0.05
+    while not seen:  # on a busy machine the time may be over before the flow begins
+        with pytest.raises(GrpcCallTimeout):
+            await client.call("sleep", timeout=timeout)
+        timeout *= 2
+    await until(lambda: seen.count("began") == seen.count("ended"))
 
 
 async def test_a_slow_reader_holds_up_the_flow_and_ends_it_by_leaving(client: GrpcClient) -> None:
@@ -157,6 +161,15 @@ async def test_an_error_in_the_middle_of_a_stream_comes_after_its_items(
         await anext(items)
     assert caught.value.code is Code.FAILED
     assert "secret" not in str(caught.value)
+
+
+async def test_the_text_of_an_error_is_in_the_log(
+    client: GrpcClient, caplog: pytest.LogCaptureFixture
+) -> None:
+    with pytest.raises(GrpcCallError, match="has failed"):
+        async for _ in client.stream("break_off"):
+            pass
+    assert "ValueError: secret" in caplog.text
 
 
 async def test_a_drain_ends_streams_that_take_too_long(
