@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
 
-from holon_actors.errors import MissingExtra
+from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.runtime import Engine
 from holon_actors.runtime.options import check_seconds
@@ -25,6 +25,7 @@ from holon_actors.serving import (
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.catalog import Flows
 from holon_actors.serving.life import FlowServing
+from holon_actors.serving.whole_steps import whole
 from holon_actors.typed_values.units import parse_size
 
 if TYPE_CHECKING:
@@ -85,10 +86,24 @@ class GrpcServer(FlowServing):
         self._drain_delay_s = drain_delay
         self._engine = engine or Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
         self._listener: grpc.aio.Server | None = None
+        self._changing = asyncio.Lock()  # held by `start` and `stop`
 
     async def start(self) -> None:
-        """Listen. Raises `EndpointInUse`, which is an `OSError`, if that cannot be."""
-        _check_free(self.host, self.port)
+        """Listen. Raises `EndpointInUse`, which is an `OSError`, if that cannot be, and
+        `ConfigError` if the server has started before.
+        """
+        async with self._changing:
+            if self._listener is not None:
+                raise ConfigError("GrpcServer has started before: make a new one")
+            _check_free(self.host, self.port)
+            await self._start_engine()
+            try:
+                await self._listen()
+            except BaseException:
+                await self._close()
+                raise
+
+    async def _listen(self) -> None:
         clock = asyncio.get_running_loop().time
         flows = FlowServer(
             self._catalog,
@@ -98,7 +113,7 @@ class GrpcServer(FlowServing):
             store=self._store or MemoryStore(clock),
             encoding=json_encoding,
         )
-        server = self._methods.server(flows, self._max_body, self._tokens)
+        server = self._listener = self._methods.server(flows, self._max_body, self._tokens)
         try:
             if self._credentials is None:
                 self.port = server.add_insecure_port(self.address)
@@ -106,11 +121,9 @@ class GrpcServer(FlowServing):
                 self.port = server.add_secure_port(self.address, self._credentials)
         except RuntimeError as error:
             raise EndpointInUse(self.address, "gRPC cannot listen there") from error
-        await self._start_engine()
-        self._listener = server
-        self._begin(flows)
-        await server.start()
+        await whole(server.start())
         await self._methods.become_ready()
+        self._begin(flows)
 
     @property
     def address(self) -> str:
@@ -122,12 +135,18 @@ class GrpcServer(FlowServing):
         await self._methods.become_unready()
 
     async def stop(self) -> None:
-        """Drain, and end."""
+        """Drain, and end. A start that is under way ends first."""
+        async with self._changing:
+            try:
+                await self.drain()
+            finally:
+                await self._close()
+
+    async def _close(self) -> None:
         try:
-            await self.drain()
-        finally:
             if self._listener is not None:
-                await self._listener.stop(STOP_S)
+                await whole(self._listener.stop(STOP_S))
+        finally:
             await self._end_engine()
 
 

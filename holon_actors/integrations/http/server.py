@@ -7,7 +7,7 @@ import json
 import logging
 import os
 import random
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
@@ -31,7 +31,8 @@ from holon_actors.serving import (
     json_encoding,
 )
 from holon_actors.serving.catalog import ServedFlow
-from holon_actors.serving.life import FlowServing
+from holon_actors.serving.life import DRAIN_S, FlowServing
+from holon_actors.serving.whole_steps import whole
 from holon_actors.typed_values.units import parse_duration, parse_size
 
 if TYPE_CHECKING:
@@ -99,12 +100,15 @@ class HttpServer(FlowServing):
         self._given_engine = engine
         self._engine = engine or _new_engine()
         self._store = idempotency_store
+        self._memory: MemoryStore | None = None
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
         self._tls = tls
         self._app: FlowApp | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._starting = asyncio.Lock()
+        self._starting = asyncio.Lock()  # held while the engine starts
+        self._changing = asyncio.Lock()  # held by `start` and `stop`
+        self._keeper: AsyncGenerator[None, None] | None = None
         self._runner: web.BaseRunner | None = None
         document = openapi(title, version, self._routes.values(), has_tokens=bool(tokens))
         html = {"Content-Type": "text/html; charset=utf-8", "Content-Security-Policy": POLICY}
@@ -181,29 +185,40 @@ class HttpServer(FlowServing):
 
     async def _prepare(self) -> FlowApp:
         """Start the engine, once."""
-        loop = asyncio.get_running_loop()
-        if self._loop is None or (self._loop is not loop and self._loop.is_closed()):
-            self._begin_on(loop)
+        self._follow_loop()
         async with self._starting:
-            if self._app is None:
-                await self._start_engine()
-                clock = loop.time
-                server = FlowServer(
-                    self._catalog,
-                    self._engine,
-                    clock=clock,
-                    rng=random.Random(),  # noqa: S311  # of trace ids
-                    store=self._store or MemoryStore(clock),
-                    encoding=json_encoding,
-                )
-                self._begin(server)
-                self._app = FlowApp(server, self._routes, timeout_max=self._max_timeout_s)
-            return self._app
+            if self._app is not None:
+                return self._app
+            await self._start_engine()
+            if self._given_engine is None and self._runner is None:
+                self._keeper = _ending_with_loop(self._engine)
+                await anext(self._keeper)
+            return self._open()
 
-    def _begin_on(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _open(self) -> FlowApp:
+        """Answer calls from now on."""
+        self._memory = self._memory or MemoryStore(_loop_time)
+        server = FlowServer(
+            self._catalog,
+            self._engine,
+            clock=asyncio.get_running_loop().time,
+            rng=random.Random(),  # noqa: S311  # of trace ids
+            store=self._store or self._memory,
+            encoding=json_encoding,
+        )
+        self._begin(server)
+        self._app = FlowApp(server, self._routes, timeout_max=self._max_timeout_s)
+        return self._app
+
+    def _follow_loop(self) -> None:
         """Begin, or begin anew: test clients have an event loop for each request."""
+        loop = asyncio.get_running_loop()
+        if self._loop is not None and (self._loop is loop or not self._loop.is_closed()):
+            return
         if self._given_engine is None and self._engine._state != "new":
             self._engine = _new_engine()
+        self._started_engine = False
+        self._keeper = None
         self._loop = loop
         self._starting = asyncio.Lock()
         self._app = None
@@ -221,7 +236,7 @@ class HttpServer(FlowServing):
             await self.drain()
 
         async def end(_: web.Application) -> None:
-            await self._end_engine()
+            await self.stop()
 
         application = web.Application(client_max_size=self._limits.size_max)
         application.router.add_route("*", "/{path:.*}", handler)
@@ -242,8 +257,14 @@ class HttpServer(FlowServing):
         """Listen. Raises `EndpointInUse`, an `OSError`, if the port is taken, and `ConfigError`
         if the server has started before.
         """
-        if self._runner is not None:
-            raise ConfigError("HttpServer has started before: make a new one")
+        async with self._changing:
+            if self._runner is not None:
+                raise ConfigError("HttpServer has started before: make a new one")
+            if self._is_leaving:  # it was stopped before it had started
+                self._loop = None
+            await self._listen()
+
+    async def _listen(self) -> None:
         handler = self._handler(is_routed=False)  # an application would route each request twice
         from aiohttp import web  # noqa: PLC0415  # an extra
 
@@ -260,13 +281,13 @@ class HttpServer(FlowServing):
             await self._prepare()
             await self._runner.setup()
             site = web.TCPSite(self._runner, self.host, self.port, ssl_context=self._tls)
-            await site.start()
+            await whole(site.start())
         except OSError as error:
-            await self.stop()
+            await self._close()
             reason = os.strerror(error.errno) if error.errno else str(error)
             raise EndpointInUse(self.address, reason) from error
         except BaseException:
-            await self.stop()
+            await self._close()
             raise
         self.port = self._runner.addresses[0][1]
 
@@ -276,14 +297,36 @@ class HttpServer(FlowServing):
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{'http' if self._tls is None else 'https'}://{host}:{self.port}"
 
+    async def drain(self, timeout: float = DRAIN_S) -> int:
+        """Take no new calls, and wait for those under way, for `timeout` seconds at most. Returns
+        the number of calls that had to be cancelled. For `drain_delay` seconds calls are still
+        taken.
+        """
+        self._follow_loop()
+        async with self._starting:
+            if self._app is None:  # else the first request would start an engine after the end
+                self._open()
+                self._is_leaving = True
+        return await super().drain(timeout)
+
     async def stop(self) -> None:
-        """Drain, and end."""
+        """Drain, and end. A start that is under way ends first."""
+        async with self._changing:
+            try:
+                await self.drain()
+            finally:
+                await self._close()
+
+    async def _close(self) -> None:
+        self._is_leaving = True
+        self._memory = None
         try:
-            await self.drain()
-        finally:
             if self._runner is not None:
                 await self._runner.cleanup()
+        finally:
             await self._end_engine()
+            if self._keeper is not None:
+                await self._keeper.aclose()
 
     async def _rest(self) -> None:
         """Stop at the end of an ASGI application. It may be started again, as tests do."""
@@ -293,6 +336,20 @@ class HttpServer(FlowServing):
 
 def _new_engine() -> Engine:
     return Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
+
+
+def _loop_time() -> float:
+    return asyncio.get_running_loop().time()
+
+
+async def _ending_with_loop(engine: Engine) -> AsyncGenerator[None, None]:
+    """End an engine before its event loop closes, which would leave its threads behind. Nothing
+    tells a mounted server of that, but a loop closes the generators that have begun in it.
+    """
+    try:
+        yield
+    finally:
+        await engine.shutdown(0.0)
 
 
 def _server_log() -> logging.Logger:

@@ -8,10 +8,13 @@ import os
 import signal
 import subprocess
 import sys
+import weakref
 from pathlib import Path
+from typing import Any
 
 from holon_actors import Engine, flow
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
+from tests.serving.starts import Starts
 from tests.support.waiting import until
 
 WITHOUT_GRPC = "import sys; sys.modules['grpc'] = sys.modules['google'] = None\n"
@@ -20,6 +23,12 @@ WITHOUT_GRPC = "import sys; sys.modules['grpc'] = sys.modules['google'] = None\n
 @flow
 def add(x: int, y: int) -> int:
     return x + y
+
+
+class TestStarts(Starts):
+    """Of a gRPC server."""
+
+    kind = GrpcServer
 
 
 async def test_run_serves_until_sigterm() -> None:
@@ -34,16 +43,19 @@ async def test_run_serves_until_sigterm() -> None:
 
 async def test_a_server_goes_on_if_only_its_port_is_kept() -> None:
     engine = Engine()
+    listeners: list[Any] = []
 
     async def port() -> int:
         server = GrpcServer(flows=[add], engine=engine)
         await server.start()
+        listeners.append(weakref.ref(server._listener))
         return server.port
 
     address = f"127.0.0.1:{await port()}"
     gc.collect()
     async with GrpcClient(address) as client:
         assert await client.call("add", [1, 2]) == 3
+    await listeners[0]().stop(None)
     await engine.shutdown()
 
 

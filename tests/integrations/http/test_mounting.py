@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
+import threading
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -16,6 +18,8 @@ from starlette.routing import Mount
 
 from holon_actors import flow
 from holon_actors.integrations.http import HttpServer
+from tests.integrations.http.test_app import Browser
+from tests.serving.starts import turns
 from tests.support.waiting import until
 
 
@@ -69,6 +73,41 @@ def test_the_test_client_of_fastapi_may_begin_an_event_loop_for_each_request() -
         assert client.post("/flows/add", json={"x": 5}).json() == 6
         assert client.post("/others/add", json={"x": 5}).json() == 6
         assert client.post("/flows/count", json=2).text == "0\n1\n"
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::UserWarning")
+def test_the_threads_of_a_mounted_server_end_with_its_event_loop() -> None:
+    before = set(threading.enumerate())
+    server = HttpServer(flows=[add.with_meta(isolation="thread")])
+    client = fastapi_client(fastapi(server))
+    for _ in range(2):
+        assert client.post("/flows/add", json={"x": 5}).json() == 6
+    for thread in set(threading.enumerate()) - before:
+        thread.join(10.0)
+        assert not thread.is_alive(), thread.name
+    asyncio.run(server.stop())  # in yet another loop
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::UserWarning")
+def test_idempotency_keys_outlast_the_event_loop_of_a_request() -> None:
+    numbers = itertools.count()
+    client = fastapi_client(fastapi(HttpServer(flows={"next": lambda: next(numbers)})))
+    for _ in range(2):
+        assert client.post("/flows/next", headers={"Idempotency-Key": "k"}).json() == 0
+
+
+async def test_a_stop_before_or_during_the_first_request_leaves_no_engine_running() -> None:
+    for count in itertools.count():
+        server = HttpServer(flows=[add])
+        first = asyncio.ensure_future(Browser(server).send("POST", "/add", {"x": 5}))
+        await turns(count)
+        had_begun = server.ready
+        await server.stop()
+        assert (await first)[0] in (200, 503)
+        assert (await Browser(server).send("POST", "/add", {"x": 5}))[0] == 503
+        assert server._engine._state in ("new", "closed")
+        if had_begun:
+            return
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::UserWarning")

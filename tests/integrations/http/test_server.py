@@ -7,15 +7,18 @@ import logging
 import os
 import re
 import signal
+import socket
 from typing import Any
 
 import pytest
+from holon_transports import EndpointInUse
 
 from holon_actors import ConfigError, Engine, RateLimit, flow
 from holon_actors.integrations.http import HttpServer
 from holon_actors.integrations.http.problems import problem_of
 from holon_actors.serving import Answer, Code
 from tests.integrations.http.test_app import Browser
+from tests.serving.starts import Starts
 from tests.support.waiting import until
 
 
@@ -118,6 +121,20 @@ async def test_one_token_may_be_a_text_and_an_empty_one_is_refused() -> None:
     await server.stop()
     with pytest.raises(ConfigError, match="empty token"):
         HttpServer(flows=[len], tokens=[""])
+
+
+class TestStarts(Starts):
+    """Of an HTTP server."""
+
+    kind = HttpServer
+
+
+async def test_a_start_that_fails_does_not_wait_for_load_balancers() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        server = HttpServer(flows=[len], port=taken.getsockname()[1], drain_delay=3600.0)
+        with pytest.raises(EndpointInUse):
+            await server.start()
+    assert not server.ready
 
 
 async def test_run_serves_until_a_signal_comes() -> None:

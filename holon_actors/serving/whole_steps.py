@@ -1,0 +1,21 @@
+"""Steps that a cancellation must not cut in two."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+
+__all__ = ["whole"]
+
+
+async def whole(step: Awaitable[object]) -> None:
+    """Await a short step. A cancellation is raised only after its end.
+
+    A listener whose start is cancelled midway cannot be closed, in asyncio and in gRPC.
+    """
+    task = asyncio.ensure_future(step)
+    try:
+        await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await asyncio.gather(task, return_exceptions=True)
+        raise

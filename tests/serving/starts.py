@@ -1,0 +1,72 @@
+"""What holds for the start of every server that listens: a suite that each of them inherits.
+
+Each test interrupts the start after every number of turns of the event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from typing import Any
+
+import psutil
+import pytest
+
+from holon_actors import ConfigError
+from tests.support.waiting import until
+
+__all__ = ["Starts"]
+
+
+def listening() -> set[int]:
+    """Return the ports that this process listens at."""
+    found = psutil.Process().net_connections("tcp")
+    return {each.laddr.port for each in found if each.status == psutil.CONN_LISTEN}
+
+
+async def turns(count: int) -> None:
+    for _ in range(count):
+        await asyncio.sleep(0)
+
+
+class Starts:
+    """`kind` is the class of the server."""
+
+    kind: Any
+
+    async def test_a_start_that_is_cancelled_leaves_nothing_running(self) -> None:
+        before = listening()
+        for count in itertools.count(1):
+            server = self.kind(flows=[len])
+            starting = asyncio.ensure_future(server.start())
+            await turns(count)
+            if not starting.cancel():
+                await server.stop()
+                return
+            await asyncio.wait([starting])
+            assert starting.cancelled()
+            assert not server.ready
+            assert server._engine._state in ("new", "closed")
+            await until(lambda: listening() <= before)
+
+    async def test_a_stop_during_the_start_leaves_nothing_running(self) -> None:
+        before = listening()
+        for count in itertools.count(1):
+            server = self.kind(flows=[len])
+            starting = asyncio.ensure_future(server.start())
+            await turns(count)
+            was_over = starting.done()
+            await asyncio.gather(server.stop(), server.stop(), starting)
+            assert not server.ready
+            assert server._engine._state == "closed"
+            await until(lambda: listening() <= before)
+            if was_over:
+                return
+
+    async def test_a_server_that_has_ended_does_not_start_again(self) -> None:
+        server = self.kind(flows=[len])
+        await server.stop()  # there is nothing to end yet
+        async with server:
+            assert server.ready
+        with pytest.raises(ConfigError, match="started before"):
+            await server.start()
