@@ -81,7 +81,8 @@ class _Exchange:
         try:
             await answering
         except asyncio.CancelledError:
-            if not leaving.done():
+            task = asyncio.current_task()
+            if not leaving.done() or (task is not None and task.cancelling()):
                 raise
         finally:
             answering.cancel()

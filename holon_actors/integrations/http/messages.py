@@ -28,7 +28,7 @@ class BodyTooSlow(Exception):
 
 
 class CallerLeft(Exception):
-    """The caller has closed the connection before the end of the request's body."""
+    """The caller has closed the connection before the end of the request, or of its stream."""
 
 
 @dataclass(slots=True, kw_only=True)  # not frozen: that costs a microsecond for each field

@@ -105,6 +105,18 @@ async def test_a_caller_that_leaves_ends_a_flow_that_it_reads(server: HttpServer
     await until(lambda: ended == ["begun", "ended"])
 
 
+async def test_a_request_that_is_cancelled_as_its_caller_leaves_stays_cancelled(
+    server: HttpServer,
+) -> None:
+    caller = Caller(b"1")
+    calling = asyncio.ensure_future(caller.call(server, path="/wait"))
+    await until(lambda: ended)
+    caller.leaves.set()
+    calling.cancel()
+    await asyncio.wait([calling])
+    assert calling.cancelled()
+
+
 async def test_head_has_the_length_and_no_body(server: HttpServer) -> None:
     caller = Caller()
     found = await caller.call(server, "HEAD", query_string=b"value=[1]")

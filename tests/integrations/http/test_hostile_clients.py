@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import itertools
 import json
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import suppress
 from typing import Any
 
 import aiohttp
@@ -16,6 +18,7 @@ from holon_transports import EndpointInUse
 from holon_actors import ConfigError, flow
 from holon_actors.integrations.http import HttpServer, server
 from holon_actors.integrations.http.body_reading import Limits
+from holon_actors.integrations.http.messages import Request
 from tests.support.waiting import until
 
 HEAD = b"POST /echo HTTP/1.1\r\nHost: x\r\n"
@@ -33,6 +36,16 @@ async def endless(_: None) -> AsyncIterator[str]:
     try:
         while True:
             yield "x" * 100_000
+    finally:
+        seen.append("ended")
+
+
+@flow(isolation="thread")
+def in_a_thread(_: None) -> Iterator[int]:
+    try:
+        for number in itertools.count():
+            seen.append(f"item {number}")
+            yield number
     finally:
         seen.append("ended")
 
@@ -98,7 +111,8 @@ async def test_a_body_that_comes_a_byte_a_second_is_given_up(
 async def test_headers_that_do_not_end_are_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "IDLE_S", 0.01)
     async with HttpServer(flows=[echo]) as served:
-        assert await sent(served, HEAD) == b""
+        with suppress(ConnectionError):  # the time may be over before the server has read them
+            assert await sent(served, HEAD) == b""
 
 
 def test_an_upload_over_a_slow_line_has_time_for_what_it_has_sent() -> None:
@@ -121,6 +135,22 @@ async def test_a_stream_ends_with_a_reader_that_leaves(served: HttpServer) -> No
         await until(lambda: seen == ["begun", "ended"])
 
 
+@pytest.mark.parametrize("leaves", [True, False], ids=["reader leaves", "drain"])
+async def test_a_thread_that_waits_for_a_reader_is_free_once_its_stream_is_over(
+    leaves: bool,
+) -> None:
+    async def read() -> bytes:
+        return b""
+
+    seen.clear()
+    async with HttpServer(flows=[in_a_thread]) as served:
+        response = await served.answer(Request(method="POST", path="/in_a_thread", read=read))
+        assert not isinstance(response.body, bytes)
+        await until(lambda: "item 1" in seen)  # nobody has read the one before
+        await (response.body.aclose() if leaves else served.drain(0.0))
+        await until(lambda: "ended" in seen and not served._engine.stats().leases)
+
+
 async def test_a_reader_that_stops_does_not_hold_up_the_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -133,8 +163,8 @@ async def test_a_reader_that_stops_does_not_hold_up_the_end(
     await reader.readuntil(b"\r\n")
     assert await served.drain(0.01) == 1
     await served.stop()
-    assert seen == ["begun", "ended"]
     writer.close()
+    await until(lambda: seen == ["begun", "ended"])
 
 
 async def test_connections_close_while_the_server_drains(served: HttpServer) -> None:
