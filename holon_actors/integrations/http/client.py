@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 from holon_actors.errors import MissingExtra
@@ -14,6 +16,7 @@ from holon_actors.integrations.http.errors import (
     HttpCallTimeout,
     HttpServerUnreachable,
 )
+from holon_actors.integrations.http.event_reader import EventReader
 from holon_actors.integrations.http.problems import code_of
 from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import Code
@@ -25,9 +28,38 @@ if TYPE_CHECKING:
 
 __all__ = ["HttpClient"]
 
+T = TypeVar("T")
+
 TIMEOUT_S = 30.0
+_EVENTS = "text/event-stream"
 _PAUSE_S = 0.2  # where the server names none
 _AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)  # the call has not begun, or goes on
+
+
+class _Request:
+    """What all attempts of a call send."""
+
+    def __init__(
+        self,
+        path: str,
+        data: Any,
+        timeout_s: float,
+        key: str | None,
+        again: bool,
+        *,
+        accept: str | None = None,
+    ) -> None:
+        self.path = path
+        self.body = served_json(data).encode()
+        self.timeout_s = timeout_s
+        self.ends_at = asyncio.get_running_loop().time() + timeout_s
+        self.key = key
+        self.again = again
+        self.accept = accept
+
+    @property
+    def left_s(self) -> float:
+        return max(0.0, self.ends_at - asyncio.get_running_loop().time())
 
 
 class HttpClient(ClosedByBlock):
@@ -66,45 +98,114 @@ class HttpClient(ClosedByBlock):
 
         Raises `HttpCallError`, `HttpCallTimeout` and `HttpServerUnreachable`.
         """
-        ends = asyncio.get_running_loop().time() + timeout
-        body = served_json(data).encode()
+
+        async def read(response: aiohttp.ClientResponse) -> Any:
+            async with response:
+                return _value_of(
+                    path, response.status, response.content_type, await response.read()
+                )
+
+        request = _Request(path, data, timeout, idempotency_key, again)
+        return await self._answered(request, read)
+
+    async def stream(
+        self, path: str, data: Any = None, *, timeout: float = TIMEOUT_S, again: bool = True
+    ) -> AsyncGenerator[Any, None]:
+        """Yield the items of a flow that is a generator, as they come. The timeout is for the
+        whole stream.
+
+        The flow ends with its last item, or as the stream is closed, which
+        `async with contextlib.aclosing(client.stream(...)) as items` does. A slow reader holds it
+        up. Raises the errors of `call`, also after some items.
+        """
+
+        async def begun(response: aiohttp.ClientResponse) -> aiohttp.ClientResponse:
+            return response
+
+        # Among lines of JSON, an error would look like an item, and a lost end like the end.
+        request = _Request(path, data, timeout, None, again, accept=_EVENTS)
+        response = await self._answered(request, begun)
+        events = EventReader()
+        try:
+            if response.content_type != _EVENTS:
+                text = f"{path}: the answer is no stream, but {response.content_type}"
+                raise HttpCallError(text, response.status, Code.FAILED)
+            while True:
+                async with self._within(request):
+                    chunk = await response.content.readany()
+                if not chunk:
+                    raise HttpServerUnreachable(f"{self._url_of(path)}: the stream broke off")
+                for event, content in events.read(chunk):
+                    if event == "end":
+                        return
+                    if event == "error":
+                        raise _error_of(path, None, {}, content)
+                    yield _value_of(path, response.status, _EVENTS, content)
+        finally:
+            response.release()  # closes the connection if more would come
+
+    async def _answered(
+        self, request: _Request, read: Callable[[aiohttp.ClientResponse], Awaitable[T]]
+    ) -> T:
+        """Send a request until the server takes it, and return what `read` makes of the answer."""
+        self._opened()
         while True:
-            left_s = ends - asyncio.get_running_loop().time()
             try:
-                async with asyncio.timeout(left_s):
-                    with hop(f"POST {path}", {"server": self._url}):
-                        return await self._attempt(path, body, left_s, idempotency_key)
+                async with self._within(request):
+                    with hop(f"POST {request.path}", {"server": self._url}):
+                        return await read(await self._attempt(request))
             except HttpCallError as error:
                 pause_s = error.retry_after or _PAUSE_S
-                if not again or error.code not in _AGAIN or left_s <= pause_s:
+                if not request.again or error.code not in _AGAIN or request.left_s <= pause_s:
                     raise
             except HttpServerUnreachable:
                 pause_s = _PAUSE_S
-                if not again or idempotency_key is None or left_s <= pause_s:
+                if not request.again or request.key is None or request.left_s <= pause_s:
                     raise
-            except TimeoutError:
-                text = f"{path}: no answer within {timeout:g} s"
-                raise HttpCallTimeout(text, 0, Code.TIMED_OUT) from None
             await asyncio.sleep(pause_s)
 
-    async def _attempt(self, path: str, body: bytes, left_s: float, key: str | None) -> Any:
+    @asynccontextmanager
+    async def _within(self, request: _Request) -> AsyncIterator[None]:
+        """Raise `HttpCallTimeout` once the time is over, and `HttpServerUnreachable` for errors of
+        the connection.
+        """
         import aiohttp  # noqa: PLC0415  # an extra, which is there
 
-        headers = {"Content-Type": "application/json", "Request-Timeout": f"{left_s:.3f}"}
-        if key is not None:
-            headers["Idempotency-Key"] = f'"{key}"'
+        try:
+            async with asyncio.timeout_at(request.ends_at):
+                yield
+        except HttpCallError:
+            raise  # the server's own, which may be a `TimeoutError` too
+        except aiohttp.ClientError as error:
+            reason = str(error) or type(error).__name__
+            raise HttpServerUnreachable(f"{self._url_of(request.path)}: {reason}") from error
+        except TimeoutError:
+            text = f"{request.path}: no answer within {request.timeout_s:g} s"
+            raise HttpCallTimeout(text, 0, Code.TIMED_OUT) from None
+
+    async def _attempt(self, request: _Request) -> aiohttp.ClientResponse:
+        """Return a response whose body is still to be read. Raises the problem that it has."""
+        headers = {"Content-Type": "application/json", "Request-Timeout": f"{request.left_s:.3f}"}
+        if request.key is not None:
+            headers["Idempotency-Key"] = f'"{request.key}"'
+        if request.accept is not None:
+            headers["Accept"] = request.accept
         trace = current_trace.get()
         if trace is not None:
             headers |= trace.headers()
-        url = f"{self._url}/{quote(path.lstrip('/'))}"
-        try:
-            async with self._opened().post(url, data=body, headers=headers) as response:
-                content = await response.read()
-                if response.ok:
-                    return _value_of(path, response.status, response.content_type, content)
-                raise _error_of(path, response.status, response.headers, content)
-        except aiohttp.ClientError as error:
-            raise HttpServerUnreachable(f"{url}: {str(error) or type(error).__name__}") from error
+        path = request.path
+        response = await self._opened().post(self._url_of(path), data=request.body, headers=headers)
+        if response.ok:
+            return response
+        async with response:
+            content = await response.read()
+        if response.status == 406 and request.accept == _EVENTS:
+            text = f"{path}: the flow is no generator: use call instead of stream"
+            raise HttpCallError(text, response.status, Code.INVALID_INPUT)
+        raise _error_of(path, response.status, response.headers, content)
+
+    def _url_of(self, path: str) -> str:
+        return f"{self._url}/{quote(path.lstrip('/'))}"
 
     async def close(self) -> None:
         """Close the connections."""
@@ -114,6 +215,9 @@ class HttpClient(ClosedByBlock):
 
 def _value_of(path: str, status: int, kind: str, content: bytes) -> Any:
     """Return the result in a body. Streams have none, and neither have the pages of proxies."""
+    if kind == "application/x-ndjson":
+        text = f"{path}: the answer is not JSON, but {kind}: use stream instead of call"
+        raise HttpCallError(text, status, Code.INVALID_INPUT)
     try:
         return json.loads(content) if content else None
     except ValueError:
@@ -121,12 +225,14 @@ def _value_of(path: str, status: int, kind: str, content: bytes) -> Any:
         raise HttpCallError(text, status, Code.FAILED) from None
 
 
-def _error_of(path: str, status: int, headers: Any, content: bytes) -> HttpCallError:
+def _error_of(path: str, status: int | None, headers: Any, content: bytes) -> HttpCallError:
+    """Return the error of a problem. One that ends a stream has its status only in itself."""
     try:
         problem = json.loads(content)
         text = str(problem["detail"])
     except (ValueError, TypeError, KeyError):
         problem, text = {}, content[:200].decode("utf-8", "replace")
+    status = status or problem.get("status", 500)
     code = code_of(status, str(problem.get("type", "")))
     after = headers.get("Retry-After", "")
     kind = HttpCallTimeout if code is Code.TIMED_OUT else HttpCallError
