@@ -112,6 +112,8 @@ async def test_the_memory_of_a_server_is_flat_at_half_load(
     seen = psutil.Process(process.pid)
     load = Load()
     async with HttpClient(said["http"]) as http, GrpcClient(said["grpc"]) as grpc:
+        for key in range(KEYS):  # from now on no call finds its key in use
+            await http.call("order", GOOD, idempotency_key=f"{key}")
         using = [
             asyncio.create_task(load.use(client.call))
             for client in (http, grpc)
@@ -124,7 +126,8 @@ async def test_the_memory_of_a_server_is_flat_at_half_load(
             assert not any(task.done() for task in using)
             growth = seen.memory_info().rss - memory
             assert growth < GROWTH_MAX, f"{load.ended} calls, {growth / 1024:.0f} KB"
-            assert seen.num_fds() <= descriptors + CLIENTS  # those that time out connect anew
+            # Those that time out connect anew.
+            await until(lambda: seen.num_fds() <= descriptors + CLIENTS)
         finally:
             for task in using:
                 task.cancel()
