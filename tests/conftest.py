@@ -14,7 +14,7 @@ from hypothesis import settings
 
 from tests.hosts.network import Network, missing, refused
 from tests.support.fork_server import end_fork_server
-from tests.support.last_release import COMMIT, WITH_WORKERS, Release, unpack_release
+from tests.support.last_release import COMMIT, WITH_SERVICES, WITH_WORKERS, Release, unpack_release
 from tests.support.soak import SOAK
 
 # Timings never decide a test, and machines that run tests are busy. Only `make soak` looks for new
@@ -66,8 +66,16 @@ def last_release(
 def earlier_version(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Release:
-    """An earlier version with services and workers, like `last_release`."""
+    """An earlier version with workers, like `last_release`."""
     return _unpacked(request, tmp_path_factory, WITH_WORKERS)
+
+
+@pytest.fixture(scope="session")
+def earlier_mesh(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """The first version with services, like `last_release`."""
+    return _unpacked(request, tmp_path_factory, WITH_SERVICES)
 
 
 def _unpacked(

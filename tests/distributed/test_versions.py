@@ -52,8 +52,8 @@ def test_a_cluster_works_while_it_is_upgraded(older: str, earlier_version: Relea
         assert coordinator.end()[0] == 0
 
 
-def test_a_mesh_serves_calls_while_it_is_upgraded(earlier_version: Release) -> None:
-    older = Started("node", str(SERVED), "--port", "0", version=earlier_version)
+def test_a_mesh_serves_calls_while_it_is_upgraded(earlier_mesh: Release) -> None:
+    older = Started("node", str(SERVED), "--port", "0", version=earlier_mesh)
     try:
         address = older.said["address"]
         newer = Started("node", str(FLOWS), "--port", "0", "--discovery", address)
