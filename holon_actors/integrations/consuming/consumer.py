@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
@@ -45,6 +46,7 @@ class Consumer(FlowServing):
         self._store = idempotency_store
         self._session: Session | None = None
         self._keeper: ActorRef[Any] | None = None
+        self._opened: asyncio.Future[None] | None = None  # what `start` waits for
         self._has_drained = False
         self.counts = {"done": 0, "failed": 0, "dead": 0}
 
@@ -54,12 +56,15 @@ class Consumer(FlowServing):
     async def start(self) -> None:
         """Read from now on. While the broker is away, the consumer waits for it. Raises
         `ConfigError` if it refuses the login, does not have what is to be read, or the consumer has
-        started before.
+        started before. A `stop` meanwhile ends the wait.
         """
         if self._started_engine:  # it has ended with the consumer
             raise ConfigError(f"{type(self).__name__} has started before: make a new one")
-        await self._start_engine()
         self._has_drained = False
+        await self._start_engine()
+        if self._has_drained:  # it was stopped meanwhile
+            await self._end_engine()
+            return
         loop = asyncio.get_running_loop()
         self._begin(
             FlowServer(
@@ -71,7 +76,7 @@ class Consumer(FlowServing):
                 timeout=self._settings.timeout,
             )
         )
-        opened: asyncio.Future[None] = loop.create_future()
+        opened = self._opened = loop.create_future()
         child = Child(SessionActor, self, opened, shutdown=CLOSE_S)
         self._keeper = self._engine.system.spawn(Supervisor, [child], _RESTARTS)
         self._engine.system._metric_sources[self._read_metrics] = None
@@ -100,7 +105,7 @@ class Consumer(FlowServing):
 
     @property
     def last_progress(self) -> float | None:
-        """The time of the event loop at which the broker has last answered."""
+        """The time of the event loop at which the last poll has ended, also one in vain."""
         return None if self._session is None else self._session.last_turn
 
     @property
@@ -126,6 +131,8 @@ class Consumer(FlowServing):
             await self.drain(0.0 if self._has_drained else DRAIN_S)
         finally:
             keeper, self._keeper = self._keeper, None
+            if self._opened is not None and not self._opened.done():
+                self._opened.set_result(None)
             if keeper is not None:
                 self._engine.system._metric_sources.pop(self._read_metrics, None)
                 keeper.stop()
@@ -133,8 +140,11 @@ class Consumer(FlowServing):
             await self._end_engine()
 
 
+@dataclass(frozen=True, slots=True)
 class _Ended:
-    """The session has ended by itself. No message for the wire."""
+    """A session has ended. No message for the wire."""
+
+    task: asyncio.Task[None]
 
 
 class _Look:
@@ -147,12 +157,16 @@ class SessionActor(Actor):
     def __init__(self, consumer: Consumer, opened: asyncio.Future[None]) -> None:
         self._consumer = consumer
         self._opened = opened  # done once the first session has tried to connect
+        self._task: asyncio.Task[None] | None = None
 
     def started(self) -> None:
-        """Begin a session."""
+        """Begin a session, unless a drain has begun."""
+        if self._consumer._is_leaving:
+            self._on_opened()
+            return
         self._session = self._consumer._new_session()
         self._task = self.system.loop.create_task(self._session.run(self._on_opened))
-        self._task.add_done_callback(lambda _: self.ref.tell(_Ended()))
+        self._task.add_done_callback(lambda task: self.ref.tell(_Ended(task)))
         self.schedule(LOOK_S, _Look(), every=LOOK_S)
 
     def _on_opened(self) -> None:
@@ -162,17 +176,17 @@ class SessionActor(Actor):
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Fail if the session has failed, or makes no progress."""
         match message:
-            case _Ended():
-                self._on_end()
-            case _Look() if self._session.is_stuck(STUCK_S) and self._consumer.ready:
+            case _Ended(task) if task is self._task:
+                self._on_end(task)
+            case _Look() if self._consumer.ready and self._session.is_stuck(STUCK_S):
                 raise ConsumerStuck(f"{self._session.source.name}: no progress for {STUCK_S:g} s")
-            case _Look():
+            case _Ended() | _Look():  # the mailbox outlives a restart, and so an earlier session
                 pass
             case _:
                 self.unhandled(message)
 
-    def _on_end(self) -> None:
-        error = None if self._task.cancelled() else self._task.exception()
+    def _on_end(self, task: asyncio.Task[None]) -> None:
+        error = None if task.cancelled() else task.exception()
         if error is None:
             return  # it was drained
         if not self._opened.done():
@@ -182,5 +196,6 @@ class SessionActor(Actor):
 
     async def stopped(self) -> None:
         """End the session."""
-        await end_tasks(self._task)
-        await self._session.close()
+        if self._task is not None:
+            await end_tasks(self._task)
+            await self._session.close()

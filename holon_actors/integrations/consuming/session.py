@@ -64,6 +64,8 @@ class Session:
         self._outbox = Outbox(source, counts, rng, self._changed.set)
         self._error: BaseException | None = None  # of a task that works on a message
         self._is_pumping = False
+        self._is_draining = False
+        self._is_closed = False
         self._reader: asyncio.Future[None] | None = None
         self._writer: asyncio.Future[None] | None = None
 
@@ -76,6 +78,8 @@ class Session:
         loop = asyncio.get_running_loop()
         await self._patiently(partial(self.source.open, self), opened)
         opened()
+        if self._is_draining:
+            return
         self._writer = loop.create_task(self._outbox.run())
         self._reader = loop.create_task(self._read())
         tasks = self._reader, self._writer
@@ -89,15 +93,18 @@ class Session:
         """Read no more, and wait for what is under way. Returns how many messages had to be given
         up: they come again.
         """
-        if self._reader is None:
+        self._is_draining = True
+        if self._reader is None or self._is_closed:
             return 0
         await end_tasks(self._reader)
         left = await self.release(None, timeout)
-        await self._within(AWAY_S, self.source.flush())
+        if not self._is_closed:  # else the source would connect again
+            await self._within(AWAY_S, self.source.flush())
         return left
 
     async def close(self) -> None:
         """Give up what is left, and disconnect."""
+        self._is_closed = True
         await end_tasks(self._reader, self._writer)
         for name in tuple(self.intake.sources):  # else what is given up makes room for more
             self.intake.remove(name)

@@ -1,0 +1,126 @@
+"""A consumer is stopped, drained or started anew at a bad moment."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from holon_actors.actors import Backoff, OneForOne
+from holon_actors.integrations.consuming import consumer as consumers
+from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.session import Session
+from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, double
+from tests.support.waiting import until
+
+
+def restart_after(seconds: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    backoff = Backoff(initial=seconds, max=seconds)
+    monkeypatch.setattr(consumers, "_RESTARTS", OneForOne(max_restarts=1_000, backoff=backoff))
+
+
+class Calls:
+    """What sources were asked to do. Those in `held` wait for `gate`."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, *held: str) -> None:
+        self.begun: list[str] = []
+        self.ended: list[str] = []
+        self.gate = asyncio.Event()
+        for name in ("open", "flush", "close"):
+
+            async def call(*_: object, name: str = name) -> None:
+                self.begun.append(name)
+                if name in held:
+                    await self.gate.wait()
+                self.ended.append(name)
+
+            monkeypatch.setattr(ScriptedSource, name, call)
+
+
+async def test_rule_31_a_consumer_that_was_stuck_begins_anew_once_and_goes_on(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    restart_after(0.001, monkeypatch)
+    monkeypatch.setattr(consumers, "LOOK_S", 0.001)
+    broker, looks = Broker(), list[int]()
+
+    def is_stuck(*_: object) -> bool:
+        looks.append(broker.sessions)
+        return broker.sessions == 1
+
+    monkeypatch.setattr(Session, "is_stuck", is_stuck)
+    async with ScriptedConsumer(broker, double):
+        await until(lambda: looks.count(2) > 2 or broker.sessions > 2)
+        assert broker.sessions == 2
+        broker.new = [Message("s", "1", b"1", None)]
+        await until(lambda: broker.settled)
+    assert "InvalidStateError" not in caplog.text
+
+
+@pytest.mark.parametrize("turns", range(1, 12))
+async def test_a_stop_ends_a_start_that_is_under_way(
+    turns: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls = Calls(monkeypatch, "open")
+    consumer = ScriptedConsumer(Broker(), double)
+    starting = asyncio.ensure_future(consumer.start())
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    await consumer.stop()
+    await until(starting.done)
+    await starting
+    assert not consumer.ready
+    assert "open" not in calls.begun or "close" in calls.ended
+    await until(lambda: asyncio.all_tasks() == {asyncio.current_task()})
+
+
+async def test_a_consumer_that_was_drained_as_it_connected_reads_nothing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    calls, broker = Calls(monkeypatch, "open"), Broker(b"1")
+    consumer = ScriptedConsumer(broker, double)
+    starting = asyncio.ensure_future(consumer.start())
+    await until(lambda: calls.begun)
+    assert await consumer.drain() == 0
+    calls.gate.set()
+    await starting
+    await consumer.stop()
+    assert broker.new
+
+
+async def test_no_session_begins_after_a_drain(monkeypatch: pytest.MonkeyPatch) -> None:
+    restart_after(0.001, monkeypatch)
+    calls, broker = Calls(monkeypatch, "close"), Broker()
+    started, starts = consumers.SessionActor.started, list[None]()
+    monkeypatch.setattr(consumers.SessionActor, "started", lambda it: starts.append(started(it)))
+    async with ScriptedConsumer(broker, double) as consumer:
+        broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: "close" in calls.begun)
+        await consumer.drain()
+        calls.gate.set()
+        await until(lambda: len(starts) == 2)
+    assert broker.sessions == 1
+
+
+async def test_a_drain_does_not_use_a_source_that_is_being_closed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    restart_after(0.001, monkeypatch)
+    calls, broker = Calls(monkeypatch, "close"), Broker()
+    async with ScriptedConsumer(broker, double) as consumer:
+        broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: "close" in calls.begun)
+        await consumer.drain()
+        calls.gate.set()
+    assert "flush" not in calls.begun
+
+
+async def test_a_stop_in_the_pause_before_a_restart_closes_the_source(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    restart_after(3600.0, monkeypatch)
+    calls, broker = Calls(monkeypatch), Broker()
+    async with ScriptedConsumer(broker, double):
+        broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: "AttributeError" in caplog.text)
+    assert "close" in calls.ended
