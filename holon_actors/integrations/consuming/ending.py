@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 __all__ = ["end_tasks"]
 
 AGAIN_S = 0.5
 
 
-async def end_tasks(*tasks: asyncio.Future[None] | None) -> None:
+async def end_tasks(*tasks: asyncio.Future[Any] | None) -> None:
     """Cancel tasks, and wait for their end.
 
     A task may go on after a cancellation: `asyncio.wait_for` of Python 3.11, which clients use,

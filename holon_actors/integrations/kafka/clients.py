@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack
 from inspect import signature
 from typing import Any
 
@@ -21,6 +23,7 @@ __all__ = [
 
 REQUEST_MAX = 1_048_576  # bytes, the default of aiokafka
 _TLS = ("cafile", "certfile", "keyfile", "password")
+_REFUSING_ALERTS = ("CERTIFICATE", "UNKNOWN_CA")  # parts of the names that OpenSSL has for them
 OnPartitions = Callable[[set[Any]], Awaitable[None]]
 
 
@@ -37,6 +40,7 @@ def away_errors() -> tuple[type[Exception], ...]:
         errors.NotLeaderForPartitionError,
         errors.LeaderNotAvailableError,
         errors.GroupCoordinatorNotAvailableError,
+        errors.GroupLoadInProgressError,
         errors.NotCoordinatorForGroupError,
         OSError,  # `TimeoutError` is one
     )
@@ -106,7 +110,7 @@ class Clients:
 
     async def start(self) -> None:
         """Connect the producer, and the one for the administration. Raises `ConfigError` if the
-        login is refused.
+        login or a certificate is refused.
         """
         from aiokafka import AIOKafkaProducer  # noqa: PLC0415  # an extra, which is there
         from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # as above
@@ -134,11 +138,27 @@ class Clients:
         self.consumer.subscribe(topics, listener=listener)
         await start_client(self.consumer)
 
+    async def committed(self, partitions: list[Any]) -> Mapping[Any, Any]:
+        """Return what the group has committed for each partition. The offset is -1 for nothing.
+
+        aiokafka returns no offsets, and no error, if the broker has not loaded them yet or has
+        handed the group to another one. That must not look like a new group.
+        """
+        from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+
+        found: Mapping[Any, Any] = await self.admin.list_consumer_group_offsets(
+            self._group, partitions=partitions
+        )
+        if not all(each in found for each in partitions):
+            raise errors.GroupCoordinatorNotAvailableError(f"no offsets of {self._group!r}")
+        return found
+
     async def stop(self) -> None:
-        """Disconnect."""
-        for client in (self.consumer, self.producer, self.admin):
-            if client is not None:
-                await stop_client(client)
+        """Disconnect all, also if this is cancelled."""
+        async with AsyncExitStack() as steps:  # the consumer first: its listener uses the others
+            for client in (self.admin, self.producer, self.consumer):
+                if client is not None:
+                    steps.push_async_callback(stop_client, client)
         self.consumer = self.producer = self.admin = None
 
 
@@ -157,8 +177,8 @@ def listener_of(revoked: OnPartitions, assigned: OnPartitions) -> Any:
 
 
 async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
-    """Return `ConfigError` if a broker was not reached because it refuses the login. The client
-    says only that it has reached none.
+    """Return `ConfigError` if a broker was not reached because of the login or a certificate. The
+    client says only that it has reached none.
     """
     from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
     from aiokafka.conn import create_conn  # noqa: PLC0415  # as above
@@ -179,6 +199,13 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
         (await create_conn(host.strip("[]"), int(port), **known)).close()
     except refusals as refused:
         return ConfigError(f"Kafka at {first} refuses the login: {refused}")
-    except (errors.KafkaError, OSError, ValueError, TypeError):
-        pass
+    except ssl.SSLCertVerificationError as wrong:
+        why = f"{wrong.verify_message.rstrip('.')}; ssl_cafile names its authority"
+        return ConfigError(f"the certificate of Kafka at {first} is not trusted: {why}")
+    except (errors.KafkaError, OSError, ValueError, TypeError) as failed:
+        alert = failed if isinstance(failed, ssl.SSLError) else failed.__cause__
+        reason = getattr(alert, "reason", None) or ""
+        if "ALERT" in reason and any(part in reason for part in _REFUSING_ALERTS):
+            why = f"{reason}; see ssl_certfile and ssl_keyfile"
+            return ConfigError(f"Kafka at {first} refuses the certificate of the client: {why}")
     return error

@@ -88,7 +88,7 @@ class PartitionProgress:
         begun = {
             offset: message.attempts - (not message.has_begun)
             for offset, message in self._open.items()
-            if offset not in self._done
+            if self._stays_careful or offset not in self._done  # those that are done come again
         }
         text = ""
         for offset, attempts in (begun | self._earlier).items():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack
 from typing import Any
 
 from holon_actors.integrations.consuming.ending import end_tasks
@@ -59,7 +60,7 @@ class KafkaSource:
         self._opening = asyncio.Lock()
         self._session: Session | None = None
         self._committing = asyncio.Lock()
-        self._commits: set[asyncio.Future[None]] = set()  # kept, as nobody may wait for them
+        self._commits: set[asyncio.Future[bool]] = set()  # kept, as nobody may wait for them
         self._is_closed = True
         self._commit_at = 0.0
         self._lag_at = 0.0
@@ -88,11 +89,12 @@ class KafkaSource:
         """Leave the group."""
         self._is_closed = True
         self._leave([*self._partitions, *self._unopened])
-        if self._commits:
-            await asyncio.wait(self._commits, timeout=LAST_COMMIT_S)
-            await end_tasks(*self._commits)
-        await self._drop(tuple(self._partitions))
-        await self._clients.stop()
+        async with AsyncExitStack() as steps:  # the last one first, and all if this is cancelled
+            steps.push_async_callback(self._clients.stop)
+            steps.push_async_callback(self._drop, tuple(self._partitions))
+            steps.push_async_callback(end_tasks, *self._commits)
+            if self._commits:
+                await asyncio.wait(self._commits, timeout=LAST_COMMIT_S)
 
     # --- partitions ---
 
@@ -154,10 +156,10 @@ class KafkaSource:
                     for error in await asyncio.gather(*starts, return_exceptions=True):
                         if error is not None:
                             raise error
-                known = await self._clients.admin.list_consumer_group_offsets(self._topics.group)
+                known = await self._clients.committed(list(due))
                 for each, is_ours in due.items():
                     if each in self._unopened:  # else it has just gone to another member
-                        progress = await self._begin_at(each, known.get(each), is_ours=is_ours)
+                        progress = await self._begin_at(each, known[each], is_ours=is_ours)
                         self._add(each, progress, fenced)
             finally:
                 await asyncio.gather(*(made.stop() for made in fenced.values()))
@@ -172,7 +174,7 @@ class KafkaSource:
                 self._session.intake.know(name)
 
     async def _begin_at(self, partition: Any, found: Any, *, is_ours: bool) -> PartitionProgress:
-        if found is None or found.offset < 0:
+        if found.offset < 0:
             await self._clients.consumer.seek_to_beginning(partition)
             return PartitionProgress(None, stays_careful=self._runs_once)
         self._clients.consumer.seek(partition, found.offset)
@@ -238,8 +240,8 @@ class KafkaSource:
             return []
         for each in suspects[:1] or careful:
             each.begin_carefully(self._slots)
-        if any(each.due for each in careful):
-            await self._commit(attempts=True)
+        if any(each.due for each in careful) and not await self._commit(attempts=True):
+            return []  # another member may have them, and knows of no attempts
         partitions = self._partitions.values()  # some may have gone meanwhile
         messages = [message for each in partitions for message in each.take_due()]
         if not suspects:
@@ -319,16 +321,16 @@ class KafkaSource:
             kept.append(("traceparent", message.traceparent))
         return Sent(topics.output, settled.result, record.key, kept)
 
-    async def _commit(self, *, attempts: bool = False) -> None:
-        """Commit what all records before are done with. A commit goes on if this is cancelled: the
-        next one would write its results again.
+    async def _commit(self, *, attempts: bool = False) -> bool:
+        """Commit what all records before are done with. Returns False if the group refuses that. A
+        commit goes on if this is cancelled: the next one would write its results again.
         """
         task = asyncio.ensure_future(self._commit_all(attempts))
         self._commits.add(task)
         task.add_done_callback(self._commits.discard)
-        await asyncio.shield(task)
+        return await asyncio.shield(task)
 
-    async def _commit_all(self, attempts: bool) -> None:
+    async def _commit_all(self, attempts: bool) -> bool:
         """Partitions are revoked at any time, so the reader may be committing, too."""
         async with self._committing:
             changes = {
@@ -340,10 +342,10 @@ class KafkaSource:
                 states = self._partitions
                 work = (self._commit_exactly(states[each], *changes[each]) for each in changes)
                 await asyncio.gather(*work)
-            elif changes:
-                await self._commit_offsets(changes)
+                return True  # a partition whose commit has failed has no records any more
+            return not changes or await self._commit_offsets(changes)
 
-    async def _commit_offsets(self, changes: Mapping[Any, tuple[int, str]]) -> None:
+    async def _commit_offsets(self, changes: Mapping[Any, tuple[int, str]]) -> bool:
         from aiokafka.errors import (  # noqa: PLC0415  # an extra, which is there
             CommitFailedError,
             IllegalStateError,
@@ -354,9 +356,10 @@ class KafkaSource:
             await self._clients.consumer.commit(changes)
         except (CommitFailedError, IllegalStateError) as error:  # they are another member's by now
             _logger.warning("%s: offsets were not committed: %r", self.name, error)
-            return
+            return False
         for partition, change in changes.items():
             states[partition].progress.committed(*change)
+        return True
 
     async def _commit_exactly(self, state: Partition, offset: int, metadata: str) -> None:
         """Commit results and offset of a partition together. If that fails, nobody knows which of

@@ -39,6 +39,7 @@ class PartitionTransactions:
         self._settings = settings
         self._written: dict[int, Sent | None] = {}
         self._producer: Any = None
+        self._is_in_doubt = False  # a commit has begun, and nobody has seen it succeed
 
     async def start(self) -> None:
         """Fence the last owner."""
@@ -55,10 +56,15 @@ class PartitionTransactions:
 
     async def commit(self, offset: int, metadata: str) -> None:
         """Write what the records below an offset have left, and the offset, or nothing at all.
-        After an error the partition has to begin anew, as its outcome may be unknown.
+        After an error the partition has to begin anew, as its outcome may be unknown: further
+        commits are refused.
         """
+        from aiokafka.errors import IllegalStateError  # noqa: PLC0415  # an extra
         from aiokafka.structs import OffsetAndMetadata  # noqa: PLC0415  # an extra
 
+        if self._is_in_doubt:
+            raise IllegalStateError("the last transaction may have been committed")
+        self._is_in_doubt = True
         due = sorted(each for each in self._written if each < offset)
         async with asyncio.timeout(LIMIT_S), self._producer.transaction():
             # The offsets first: aiokafka may mix up the two otherwise.
@@ -73,6 +79,7 @@ class PartitionTransactions:
             ]
             # aiokafka would commit without the records that the broker has refused.
             await asyncio.gather(*sending)
+        self._is_in_doubt = False
         for each in due:
             del self._written[each]
 

@@ -107,3 +107,13 @@ def test_attempts_of_a_flow_that_may_run_once_only_are_always_committed_first() 
     progress.finish(0)
     progress.committed(1, "")
     assert progress.is_careful
+
+
+def test_the_next_owner_knows_that_a_flow_that_may_run_once_only_has_ended_behind_a_gap() -> None:
+    first = PartitionProgress(0, stays_careful=True)
+    add(first, 0, 1)
+    first.finish(1)
+    change = first.to_commit(attempts=True)
+    assert change is not None
+    second = PartitionProgress(*change, stays_careful=True)
+    assert [message.attempts for message in add(second, 0, 1, 2)] == [2, 2, 1]

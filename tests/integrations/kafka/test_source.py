@@ -10,11 +10,11 @@ from typing import Any, ClassVar
 
 import pytest
 from aiokafka import TopicPartition
-from aiokafka.errors import IllegalStateError, KafkaConnectionError
+from aiokafka.errors import CommitFailedError, IllegalStateError, KafkaConnectionError
 from aiokafka.structs import OffsetAndMetadata
 
 from holon_actors import flow
-from holon_actors.integrations.kafka import KafkaRunner
+from holon_actors.integrations.kafka import KafkaRunner, clients
 from holon_actors.integrations.kafka import source as sources
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from tests.support.waiting import until
@@ -35,6 +35,9 @@ class Record:
 class Kafka:
     """A broker with one partition, and the clients of one member, all in one."""
 
+    committed = clients.Clients.committed
+    _group = "group"
+
     def __init__(self) -> None:
         self.records: list[bytes] = []
         self.offset = OffsetAndMetadata(-1, "")
@@ -45,6 +48,7 @@ class Kafka:
         self.failures: dict[str, Exception] = {}  # of the next call
         self.gates: dict[str, asyncio.Event] = {}  # that calls wait for
         self.at: set[str] = set()  # the gates that somebody waits at
+        self.is_loading = False  # the offsets, for the next call
         self.consumer = self.admin = self.producer = self
 
     async def _meet(self, what: str) -> None:
@@ -76,9 +80,14 @@ class Kafka:
     async def list_topics(self) -> list[str]:
         return ["in", "in.group.retry", "out"]
 
-    async def list_consumer_group_offsets(self, _: str) -> Mapping[Any, OffsetAndMetadata]:
+    async def list_consumer_group_offsets(
+        self, _: str, partitions: list[TopicPartition] | None = None
+    ) -> Mapping[Any, OffsetAndMetadata]:
         await self._meet("offsets")
-        return {PART: self.offset}
+        if self.is_loading:  # aiokafka overlooks an error that is about the whole group
+            self.is_loading = False
+            return {}
+        return {PART: self.offset} if partitions or self.offset.offset >= 0 else {}
 
     def assignment(self) -> set[TopicPartition]:
         return self.assigned
@@ -269,3 +278,51 @@ async def test_rule_37_an_attempt_that_a_drain_did_not_let_end_counts_nowhere(
         assert kafka.offset.metadata == "0:1,1:1,"
         assert await found.drain(0.01) == 2
     assert kafka.offset == OffsetAndMetadata(0, "")
+
+
+async def test_a_broker_that_still_loads_the_offsets_does_not_make_a_partition_begin_anew(
+    kafka: Kafka, runner: Runner
+) -> None:
+    kafka.records = [b"1", b"2", b"3"]
+    kafka.offset, kafka.is_loading = OffsetAndMetadata(2, ""), True
+    async with runner():
+        await until(lambda: 3 in ran)
+    assert ran == [3]
+
+
+async def test_a_flow_that_may_run_once_only_does_not_begin_if_the_group_refuses_its_attempt(
+    kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refused: list[object] = []
+
+    async def refuse(offsets: object) -> None:
+        refused.append(offsets)
+        raise CommitFailedError("the partition is another member's")
+
+    @flow(idempotent=False)
+    def pay(x: int) -> None:
+        ran.append(x)
+
+    monkeypatch.setattr(kafka, "commit", refuse)
+    kafka.records = [b"1"]
+    async with runner(flow=pay):
+        await until(lambda: len(refused) > 3)
+    assert ran == []
+
+
+async def test_a_runner_whose_end_is_cancelled_stops_all_of_its_clients(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    stopped: list[str] = []
+
+    async def stop_client(client: str) -> None:
+        stopped.append(client)
+        if client == "consumer":
+            raise asyncio.CancelledError
+
+    monkeypatch.setattr(clients, "stop_client", stop_client)
+    found = clients.Clients("group", {})
+    found.consumer, found.producer, found.admin = names = ["consumer", "producer", "admin"]
+    with pytest.raises(asyncio.CancelledError):
+        await found.stop()
+    assert stopped == names

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from aiokafka import TopicPartition
-from aiokafka.errors import InvalidTxnState
+from aiokafka.errors import IllegalStateError, InvalidTxnState
 
 from holon_actors.integrations.kafka import transactions
 from holon_actors.integrations.kafka.transactions import PartitionTransactions, Sent
@@ -20,6 +20,7 @@ class Producer:
 
     def __init__(self) -> None:
         self.committed = 0
+        self.is_late = False  # the answer to the next commit
 
     async def start(self) -> None:
         pass
@@ -28,6 +29,9 @@ class Producer:
     async def transaction(self) -> AsyncIterator[None]:
         yield
         self.committed += 1
+        if self.is_late:
+            self.is_late = False
+            raise TimeoutError
 
     async def send_offsets_to_transaction(self, offsets: Any, group: str) -> None:
         pass
@@ -55,4 +59,20 @@ async def test_rule_36_nothing_is_committed_if_one_of_the_results_is_refused(
     found.write(2, Sent("out", b"taken", None, []))
     with pytest.raises(InvalidTxnState):
         await found.commit(3, "")
+    assert producer.committed == 1
+
+
+async def test_rule_36_results_are_not_written_again_after_a_commit_whose_outcome_is_unknown(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    producer = Producer()
+    monkeypatch.setattr(transactions, "made", lambda *_, **__: producer)
+    found = PartitionTransactions(TopicPartition("in", 0), "group", {})
+    await found.start()
+    found.write(0, Sent("out", b"taken", None, []))
+    producer.is_late = True
+    with pytest.raises(TimeoutError):
+        await found.commit(1, "")
+    with pytest.raises(IllegalStateError):
+        await found.commit(1, "")  # as at the end of a drain or a rebalance
     assert producer.committed == 1

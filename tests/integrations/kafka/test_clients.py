@@ -1,0 +1,65 @@
+"""What a runner says of a broker with which it cannot agree on TLS."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiokafka import conn
+from aiokafka.errors import KafkaConnectionError
+
+from holon_actors import ConfigError
+from holon_actors.integrations.kafka import KafkaRunner
+from holon_actors.integrations.kafka.clients import checked_settings, explained
+from tests.integrations.grpc.certificates import make_certificates
+
+
+@pytest.fixture
+async def address(tmp_path: Path) -> AsyncIterator[str]:
+    """A server with a certificate of an authority that the machine does not know."""
+    make_certificates(tmp_path)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(tmp_path / "server.pem", tmp_path / "server.key")
+    loop = asyncio.get_running_loop()
+    async with await loop.create_server(asyncio.Protocol, "127.0.0.1", 0, ssl=context) as server:
+        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        # The handshakes that have failed have a task each.
+        if others := asyncio.all_tasks() - {asyncio.current_task()}:
+            await asyncio.wait(others)
+
+
+async def test_a_broker_whose_certificate_is_not_trusted_is_named_and_not_waited_for(
+    address: str,
+) -> None:
+    place = {"bootstrap": address, "topic": "in", "group": "group"}
+    with pytest.raises(ConfigError, match=r"is not trusted.*ssl_cafile"):
+        async with KafkaRunner(flow=str, client={"security_protocol": "SSL"}, **place):
+            pass
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_refusal"),
+    [
+        ("SSLV3_ALERT_BAD_CERTIFICATE", True),
+        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", True),
+        ("TLSV1_ALERT_UNKNOWN_CA", True),
+        ("UNEXPECTED_EOF_WHILE_READING", False),
+    ],
+)
+async def test_a_broker_that_refuses_the_certificate_of_the_client_is_not_one_that_is_away(
+    reason: str, is_refusal: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def create_conn(*_: Any, **__: Any) -> None:
+        alert = ssl.SSLError(1, reason)
+        alert.reason = reason
+        raise KafkaConnectionError("closed") from alert
+
+    monkeypatch.setattr(conn, "create_conn", create_conn)
+    settings = checked_settings("127.0.0.1:1", {"security_protocol": "SSL"})
+    error = await explained(KafkaConnectionError("unable to bootstrap"), settings)
+    assert ("refuses the certificate of the client" in str(error)) is is_refusal
+    assert isinstance(error, ConfigError) is is_refusal
