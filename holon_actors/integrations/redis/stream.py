@@ -150,6 +150,8 @@ class GroupReader:
             )
             async with self.client.pipeline(transaction=False) as commands:
                 for each in pending:
+                    if int(each["time_since_delivered"]) >= _LONG_MS:
+                        continue  # it was given back before
                     commands.xclaim(
                         stream,
                         self.group,

@@ -150,23 +150,34 @@ async def test_a_consumer_does_not_take_over_its_own_entries(
 
 
 async def test_an_entry_that_takes_longer_than_the_idle_time_stays_with_its_consumer(
-    client: Redis, redis_url: str
+    client: Redis, redis_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    gate = asyncio.Event()
+    gate, claim, long_ms = asyncio.Event(), GroupReader.claim, 10**7
+
+    async def claim_nothing(*_: object) -> list[Entry]:
+        return []  # a claim would renew the entry, too
 
     @flow
     async def slow(x: int) -> None:
         ran[x] += 1
         await gate.wait()
 
+    async def entry() -> Any:
+        (found,) = await client.xpending_range("slow", "g", "-", "+", 1)
+        return found
+
+    monkeypatch.setattr(GroupReader, "claim", claim_nothing)
     await add(client, "slow", 1)
-    first = consumer(redis_url, "slow", flow=slow, min_idle=0.1, consumer="a")
-    second = consumer(redis_url, "slow", flow=slow, min_idle=0.1, consumer="b")
-    async with first, second:
-        await until(lambda: ran[1] == 1)
-        await asyncio.sleep(0.5)  # five times as long as an entry may be idle
+    async with consumer(redis_url, "slow", flow=slow, min_idle=0.1, consumer="a") as first:
+        await until(lambda: ran[1])
+        ids = [(await entry())["message_id"]]
+        await client.xclaim("slow", "g", "a", 0, ids, idle=long_ms, justid=True)  # hours go by
+        while (await entry())["time_since_delivered"] >= long_ms:  # noqa: ASYNC110  # nobody tells
+            await asyncio.sleep(0.01)
+        assert await claim(GroupReader(client, ["slow"], "g", "b"), 1, long_ms) == []
+        assert (await entry())["times_delivered"] == 1
         gate.set()
-        await until(lambda: first.counts["done"] + second.counts["done"] == 1)
+        await until(lambda: first.counts["done"])
     assert ran[1] == 1
 
 
@@ -188,3 +199,21 @@ async def test_a_server_that_restarts_loses_no_entry(tmp_path: Path) -> None:
                     await asyncio.sleep(0.01)
     finally:
         server.stop()
+
+
+async def test_a_drain_and_the_stop_after_it_take_back_one_attempt_and_not_two(
+    client: Redis, redis_url: str
+) -> None:
+    @flow
+    async def hang(x: int) -> None:
+        ran[x] += 1
+        await asyncio.Event().wait()
+
+    await add(client, "back", 1)
+    await client.xgroup_create("back", "g", id="0")
+    await client.xreadgroup("g", "me", {"back": ">"})  # an attempt that has ended its process
+    async with consumer(redis_url, "back", flow=hang, consumer="me") as found:
+        await until(lambda: ran[1])
+        assert await found.drain(0.0) == 1
+    (entry,) = await client.xpending_range("back", "g", "-", "+", 1)
+    assert entry["times_delivered"] == 1
