@@ -15,9 +15,11 @@ from run import PARTS
 
 for _ in range(int(sys.argv[1])) if len(sys.argv) > 1 else itertools.count():
     time.sleep(1.0)
-    if not PARTS.exists():
+    try:
+        parts = json.loads(PARTS.read_text())
+    except FileNotFoundError:  # the shop has closed
         break
-    name, pid = random.choice([*json.loads(PARTS.read_text()).items()])  # noqa: S311
+    name, pid = random.choice([*parts.items()])  # noqa: S311
     try:
         os.kill(pid, signal.SIGKILL)
     except ProcessLookupError:  # it is just starting again

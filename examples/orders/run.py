@@ -54,7 +54,8 @@ async def keep_running(name: str, arguments: list[str], pids: dict[str, int]) ->
     while True:
         process = await asyncio.create_subprocess_exec(*HOLON, *arguments, stdout=DEVNULL)
         pids[name] = process.pid
-        PARTS.write_text(json.dumps(pids))
+        PARTS.with_suffix(".new").write_text(json.dumps(pids))
+        PARTS.with_suffix(".new").replace(PARTS)  # kill.py may be reading it
         try:
             await process.wait()
         finally:

@@ -23,6 +23,7 @@ from holon_actors.distributed.consensus.machines import KeyValue
 from holon_actors.integrations.http import HttpCallError, HttpClient
 from holon_actors.serving import Code
 from tests.support.ports import free_ports
+from tests.support.services.server import kept_port
 from tests.support.waiting import until
 
 CLIENTS = 8
@@ -74,7 +75,7 @@ class Shop:
     def __init__(self, folder: Path, store: str) -> None:
         self._folder = folder
         self._store = store
-        self._port = free_ports(1)[0]
+        self._port = kept_port(self)
         self._process: Process | None = None
         self.address = f"http://127.0.0.1:{self._port}"
         (folder / "flows.py").write_text(FLOWS)

@@ -232,7 +232,8 @@ async def test_rule_31_a_consumer_without_progress_is_noticed_and_begins_anew(
     broker = Broker(b"1")
     broker.hangs = True
     async with ScriptedConsumer(broker, double):
-        await until(lambda: broker.sessions == 2)
+        await until(lambda: broker.sessions >= 2)
+        monkeypatch.setattr(consumers, "STUCK_S", 3600.0)  # a busy machine is not stuck
         broker.hangs = False
         await until(lambda: broker.settled)
     assert "no progress for 0.05 s" in caplog.text

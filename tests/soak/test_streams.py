@@ -71,13 +71,13 @@ async def test_rule_36_no_record_of_kafka_is_lost(guarantee: str, tmp_path: Path
         broker = KafkaBroker(tmp_path)
     except ServiceMissing as error:
         skip_or_fail(error)
-    await asyncio.to_thread(broker.start)
-    topics = Topics(broker.address)
-    source, output, letters = [await topics.new(partitions=4) for _ in range(3)]
-    async with AIOKafkaProducer(bootstrap_servers=topics.bootstrap, linger_ms=20) as producer:
-        for number in NUMBERS:
-            await producer.send(source, b"%d" % number)
     try:
+        await asyncio.to_thread(broker.start)
+        topics = Topics(broker.address)
+        source, output, letters = [await topics.new(partitions=4) for _ in range(3)]
+        async with AIOKafkaProducer(bootstrap_servers=topics.bootstrap, linger_ms=20) as producer:
+            for number in NUMBERS:
+                await producer.send(source, b"%d" % number)
         async with AsyncExitStack() as stack:
 
             async def start() -> Process:

@@ -13,6 +13,7 @@ from uuid import uuid4
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+from aiokafka.errors import GroupCoordinatorNotAvailableError
 
 from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
 from tests.support.services.kafka import KafkaBroker
@@ -75,7 +76,10 @@ class Topics:
     async def committed(self, topic: str, group: str) -> int:
         """Return the sum of the offsets that a group has committed."""
         async with self._admin() as admin:
-            offsets = await admin.list_consumer_group_offsets(group)
+            try:
+                offsets = await admin.list_consumer_group_offsets(group)
+            except GroupCoordinatorNotAvailableError:  # the broker has not had a group yet
+                return 0
         return sum(each.offset for part, each in offsets.items() if part.topic == topic)
 
     async def until_committed(self, topic: str, group: str, least: int) -> None:

@@ -11,6 +11,7 @@ import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
 from holon_actors import Engine
+from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.kafka import KafkaRunner
 from tests.integrations.consuming_ways import ConsumerConformance, ConsumerWayIn, Replies
 from tests.integrations.kafka.conftest import Topics, running
@@ -64,5 +65,4 @@ class TestKafka(ConsumerConformance):
             yield start
             for way in ways:
                 await way.stop()
-            reading.cancel()
-            await asyncio.wait([reading])
+            await end_tasks(reading)

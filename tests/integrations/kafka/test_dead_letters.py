@@ -36,7 +36,8 @@ async def test_letters_are_listed_given_back_to_their_group_alone_and_dropped(
                 raise ValueError(f"{x} in {group}")
 
         place = {"bootstrap": topics.bootstrap, "topic": name, "group": f"{name}-{group}"}
-        return KafkaRunner(flow=check, dlq=f"{name}.dead", max_attempts=1, **place)
+        # One at a time, so that the letters have the order of their records.
+        return KafkaRunner(flow=check, dlq=f"{name}.dead", max_attempts=1, concurrency=1, **place)
 
     kafka = ["--kafka", topics.bootstrap, "--topic", name]
     place = [*kafka, "--group", f"{name}-a", "--dlq", f"{name}.dead"]

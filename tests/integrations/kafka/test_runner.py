@@ -147,7 +147,7 @@ async def test_rule_34_members_share_the_partitions_and_lose_nothing(topics: Top
         async with runner(topics, "shared") as second:
             await topics.fill("shared", *(b"%d" % number for number in range(200, 400)))
             await until(lambda: len(ran) == 400, within_s=60.0)
-            assert second.counts["done"] > 0
+            await until(lambda: second.counts["done"])
         assert first.counts["done"] > 0
 
 

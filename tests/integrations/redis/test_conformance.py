@@ -10,6 +10,7 @@ import pytest
 from redis.asyncio import Redis
 
 from holon_actors import Engine
+from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis import RedisStreamConsumer
 from tests.integrations.consuming_ways import ConsumerConformance, ConsumerWayIn, Replies
 
@@ -59,5 +60,4 @@ class TestRedis(ConsumerConformance):
         yield start
         for way in ways:
             await way.stop()
-        reading.cancel()
-        await asyncio.wait([reading])
+        await end_tasks(reading)

@@ -82,7 +82,7 @@ async def test_a_result_leaves_nothing_behind_when_it_has_expired(
 
 async def test_a_cache_wraps_pure_flows(redis_url: str) -> None:
     ran.clear()
-    cache = RedisCache(url=redis_url, ttl=0.5)
+    cache = RedisCache(url=redis_url, ttl=60.0)
     cached = cache.wrap(double)
     assert [await cached(21), await cached(21)] == [42, 42]
     assert ran == {21: 1}

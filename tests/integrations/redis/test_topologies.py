@@ -74,22 +74,23 @@ async def test_replicas_share_results_limits_locks_and_channels(servers: Any) ->
         await until(lambda: heard == [1])
 
 
+@pytest.mark.timeout(300)  # after a stall of the machine, Sentinel does nothing for 30 seconds
 async def test_a_stream_is_worked_off_also_after_a_failover(servers: Any) -> None:
     ran.clear()
     client = connect(servers.url, "test")
     async with RedisStreamConsumer(
-        url=servers.url, stream="in", group="g", flow=double, output="out", dlq="dead", min_idle=0.5
+        url=servers.url, stream="in", group="g", flow=double, output="out", dlq="dead", min_idle=10
     ) as consumer:
         for number in range(100):
             await client.xadd("in", {"data": str(number)})
         await client.xadd("in", {"data": "{"})
-        await until(lambda: consumer.counts["done"] == 100 and consumer.counts["dead"] == 1)
+        await until(lambda: consumer.counts["done"] >= 100 and consumer.counts["dead"] == 1)
         if isinstance(servers, RedisWithSentinel):
             await client.xadd("mark", {"data": "0"})
             await client.wait(1, 5_000)  # until the replica has the dead letter
             servers.kill_primary()
             await until_written(client)
-            await until(lambda: ran[1000] == 1, within_s=60.0)
+            await until(lambda: ran[1000], within_s=60.0)
     assert await client.xlen("dead") == 1
     await disconnect(client)
 

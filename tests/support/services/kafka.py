@@ -10,8 +10,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from tests.support.ports import free_ports
-from tests.support.services.server import ServiceMissing, ServiceProcess
+from tests.support.services.server import ServiceMissing, ServiceProcess, kept_port
 
 __all__ = ["KafkaBroker", "jars"]
 
@@ -84,7 +83,7 @@ class KafkaBroker(ServiceProcess):
 
     def __init__(self, folder: Path, *, login: tuple[str, str] | None = None) -> None:
         self._needs_login = login is not None
-        self.port, controller = free_ports(2)
+        self.port, controller = kept_port(self), kept_port(self)
         self.address = f"127.0.0.1:{self.port}"
         places = {
             "listeners": f"PLAINTEXT://{self.address},CONTROLLER://127.0.0.1:{controller}",

@@ -6,8 +6,7 @@ import socket
 from importlib.util import find_spec
 from pathlib import Path
 
-from tests.support.ports import free_ports
-from tests.support.services.server import ServiceMissing, ServiceProcess
+from tests.support.services.server import ServiceMissing, ServiceProcess, kept_port
 
 __all__ = ["RedisServer", "server_program"]
 
@@ -16,8 +15,7 @@ class RedisServer(ServiceProcess):
     """A server without access control. `durable` keeps each write through a crash."""
 
     def __init__(self, folder: Path, *options: str, durable: bool = False) -> None:
-        (port,) = free_ports(1)
-        self.port = port
+        port = self.port = kept_port(self)
         self.address = f"127.0.0.1:{port}"
         self.url = f"redis://{self.address}/0"
         kept = ("--appendonly", "yes", "--appendfsync", "always") if durable else ("--save", "")

@@ -11,9 +11,8 @@ from urllib.parse import quote
 from redis import Redis
 from redis.exceptions import RedisError
 
-from tests.support.ports import free_ports
 from tests.support.services.redis import RedisServer, server_program
-from tests.support.services.server import ServiceProcess
+from tests.support.services.server import ServiceProcess, kept_port
 
 __all__ = ["RedisCluster", "RedisWithSentinel"]
 
@@ -30,7 +29,7 @@ class RedisCluster:
         for number in range(3):
             place = folder / f"node-{number}"
             place.mkdir()
-            (bus,) = free_ports(1)
+            bus = kept_port(self)
             options = "--cluster-enabled", "yes", "--cluster-port", str(bus)
             self.nodes.append((RedisServer(place, *options), bus))
         self.url = f"redis+cluster://{self.nodes[0][0].address}"
@@ -79,7 +78,7 @@ class RedisWithSentinel:
         self.replica = RedisServer(
             places[1], *login, "--replicaof", "127.0.0.1", str(self.primary.port)
         )
-        (port,) = free_ports(1)
+        port = kept_port(self)
         (places[2] / "sentinel.conf").write_text(
             f"port {port}\nbind 127.0.0.1\ndir {places[2]}\n"
             f"sentinel monitor shop 127.0.0.1 {self.primary.port} 1\n"

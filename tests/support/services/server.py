@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
+import sys
 import time
+import weakref
 from pathlib import Path
 from typing import NoReturn
 
 import pytest
 
-__all__ = ["ServiceMissing", "ServiceProcess", "skip_or_fail"]
+from tests.support.ports import free_ports
+
+__all__ = ["ServiceMissing", "ServiceProcess", "kept_port", "skip_or_fail"]
 
 START_S = 120.0
 END_S = 30.0
@@ -25,6 +30,21 @@ def skip_or_fail(error: ServiceMissing) -> NoReturn:
     if os.environ.get("HOLON_REQUIRE_SERVICES") == "1":
         pytest.fail(str(error))
     pytest.skip(str(error))
+
+
+def kept_port(owner: object) -> int:
+    """Return a port for a server that takes long to start, or starts again.
+
+    A socket is bound to it as long as `owner` lives, so no other test gets it meanwhile. It does
+    not listen, and Linux lets a server with SO_REUSEADDR have the port beside it.
+    """
+    if sys.platform != "linux":
+        return free_ports(1)[0]
+    holder = socket.socket()
+    weakref.finalize(owner, holder.close)
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    return int(holder.getsockname()[1])
 
 
 class ServiceProcess:
