@@ -22,31 +22,16 @@ from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
 from holon_actors.mesh.balancing.hash_ring import HashRing
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.outliers import find_outliers
+from holon_actors.mesh.balancing.pick import Pick
 from holon_actors.mesh.balancing.pool import Pool
 from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
 from holon_actors.random_source import UniformSource
 
-__all__ = ["Balancer", "EndpointView", "Pick"]
+__all__ = ["Balancer", "EndpointView"]
 
 _REDRAWS_MAX = 4
 _WEIGHT = 0.1  # of the last call in the usual latency
-
-
-class Pick:
-    """An endpoint that was chosen for one call. `Balancer.report` has to be told how it ended."""
-
-    __slots__ = ("is_probe", "member", "sent_at")
-
-    def __init__(self, member: Member, sent_at: float, is_probe: bool) -> None:
-        self.member = member
-        self.sent_at = sent_at
-        self.is_probe = is_probe
-
-    @property
-    def endpoint(self) -> Endpoint:
-        """Where the call goes."""
-        return self.member.endpoint
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,10 +170,9 @@ class Balancer:
         """
         if now >= self._due_at:
             self._wake(now)
-            due = self._next_due(tried, may_probe=may_probe)
-            if due is not None:
-                due.breaker.begin_probe()
-                return self._picked(due, now, is_probe=True)
+            probe = self._probe(now, tried, may_probe=may_probe)
+            if probe is not None:
+                return probe
         pool = self._pool
         if pool is None:
             member = self._any(tried)
@@ -201,6 +185,20 @@ class Balancer:
         else:
             member = self._choose(pool, now, self._rng)
         return self._picked(member, now, is_probe=False)
+
+    def pick_probe(self, now: float, tried: Collection[str] = ()) -> Pick | None:
+        """Return an endpoint whose rest is over, or None. The call that goes there finds out
+        whether it is back.
+        """
+        self._wake(now)
+        return self._probe(now, tried, may_probe=True)
+
+    def _probe(self, now: float, tried: Collection[str], *, may_probe: bool) -> Pick | None:
+        due = self._next_due(tried, may_probe=may_probe)
+        if due is None:
+            return None
+        due.breaker.begin_probe()
+        return self._picked(due, now, is_probe=True)
 
     def pick_check(self, now: float) -> Pick | None:
         """Return an endpoint whose rest is over, or None. Ask the endpoint for its health, and pass
