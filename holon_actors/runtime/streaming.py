@@ -80,16 +80,45 @@ def submit_stream(
     `Engine.submit`.
     """
     where = engine._isolations.isolation_of(streamed, isolation)
-    return engine.submit(_pump(streamed, coerce_input(streamed, value), where, put), **options)
+    outlet = _Outlet(put)
+    execution = engine.submit(
+        _pump(streamed, coerce_input(streamed, value), where, outlet), **options
+    )
+    execution.add_done_callback(outlet.close)
+    return execution
 
 
-def _pump(
-    streamed: Flow[Any, Any], value: Any, isolation: str, put: Callable[[Any], Awaitable[None]]
-) -> Flow[Any, None]:
+class _Outlet:
+    """Takes the items of a flow. No cancellation reaches a thread, so its wait is ended here."""
+
+    def __init__(self, put: Callable[[Any], Awaitable[None]]) -> None:
+        self.put = put
+        self._loop = asyncio.get_running_loop()
+        self._putting: asyncio.Task[Any] | None = None
+        self._is_closed = False
+
+    def put_from_thread(self, item: Any) -> None:
+        """Block until the item is taken. Raises an error if the execution has ended."""
+        asyncio.run_coroutine_threadsafe(self._put_unless_closed(item), self._loop).result()
+
+    async def _put_unless_closed(self, item: Any) -> None:
+        if self._is_closed:
+            raise _ReaderGone
+        self._putting = asyncio.current_task()
+        await self.put(item)
+
+    def close(self, _execution: object) -> None:
+        """Take no more items."""
+        self._is_closed = True
+        if self._putting is not None:
+            self._putting.cancel()
+
+
+def _pump(streamed: Flow[Any, Any], value: Any, isolation: str, outlet: _Outlet) -> Flow[Any, None]:
     name = streamed.meta.name
     if isolation == "process":
         raise WrongIsolation(name, "process", "a stream cannot leave the process")
-    loop = asyncio.get_running_loop()
+    put = outlet.put
 
     async def on_the_loop() -> None:
         made = streamed.apply(value)
@@ -104,15 +133,11 @@ def _pump(
 
     def in_a_thread() -> None:
         for item in _iterable(name, streamed.apply(value)):
-            asyncio.run_coroutine_threadsafe(_awaited(put, item), loop).result()
+            outlet.put_from_thread(item)
 
     if isolation == "thread" and not _is_async_generator(streamed):
         return flow(in_a_thread, name=name, isolation="thread")
     return flow(on_the_loop, name=name, isolation="loop")
-
-
-async def _awaited(put: Callable[[Any], Awaitable[None]], item: Any) -> None:
-    await put(item)
 
 
 async def stream(

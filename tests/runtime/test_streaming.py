@@ -12,6 +12,7 @@ import pytest
 from holon_actors import Engine, FlowInputError, flow
 from holon_actors.flows import FlowOutputError
 from holon_actors.runtime import ExecutionTimeout, WrongIsolation
+from holon_actors.runtime.streaming import submit_stream
 from tests.support.waiting import until
 
 made: list[object] = []
@@ -70,6 +71,22 @@ async def test_a_closed_stream_ends_its_flow_and_frees_the_slot(
             assert engine.stats().running == 1
         await until(lambda: made[-1] == "closed")
         assert [item async for item in engine.stream(numbers, 2)] == [0, 1]
+
+
+async def test_a_thread_whose_reader_stalls_frees_its_slot_when_it_is_cancelled() -> None:
+    stalls = asyncio.Event()
+
+    async def put(_item: int) -> None:
+        stalls.set()
+        await asyncio.Event().wait()
+
+    async with Engine(max_concurrency=1) as engine:
+        execution = submit_stream(engine, numbers, 1_000, put, isolation="thread")
+        await stalls.wait()
+        execution.cancel()
+        assert await engine.execute(flow(abs), -1) == 1
+        assert made[0] == 0
+        assert 1 not in made
 
 
 async def test_an_error_comes_after_the_items_before_it() -> None:

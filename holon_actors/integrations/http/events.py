@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Self
 
 from holon_actors.integrations.http.content import JSON
-from holon_actors.integrations.http.messages import CallerLeft, Response
+from holon_actors.integrations.http.messages import Response
 from holon_actors.integrations.http.problems import problem_of
 from holon_actors.serving import Answer, Call, Code, FlowServer
 
@@ -57,21 +57,14 @@ class _Items:
         self._taken = asyncio.Event()
         self._ended = False
         self._answering = asyncio.get_running_loop().create_task(server.answer(call, self._put))
-        self._answering.add_done_callback(self._wake_all)
-
-    def _wake_all(self, _: object) -> None:
-        self._changed.set()
-        self._taken.set()
+        self._answering.add_done_callback(lambda _: self._changed.set())
 
     async def _put(self, item: Any) -> None:
         """Take an item of the flow. One without a JSON form is an error of the flow."""
         framed = self._frame("item", JSON.write(item))
-        # A slow reader holds up the flow.
-        while self._item is not None and not self._answering.done():
+        while self._item is not None:  # a slow reader holds up the flow
             self._taken.clear()
             await self._taken.wait()
-        if self._answering.done():
-            raise CallerLeft  # ends a generator in a thread, which no cancellation reaches
         self._item = framed
         self._changed.set()
 

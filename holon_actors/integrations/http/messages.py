@@ -28,7 +28,7 @@ class BodyTooSlow(Exception):
 
 
 class CallerLeft(Exception):
-    """The caller has closed the connection before the end of the request, or of its stream."""
+    """The caller has closed the connection before the end of the request's body."""
 
 
 @dataclass(slots=True, kw_only=True)  # not frozen: that costs a microsecond for each field
