@@ -78,7 +78,7 @@ class FlowServer:
         self._drop_limits: dict[str, DropLimit] = {}  # by the flow's name
         self._draining = False
         self._cancelling = False  # the drain has taken too long
-        self._running: set[Execution[Any]] = set()
+        self._running: dict[Execution[Any], None] = {}  # in order, as simulations need
         self._in_flight = 0
         self._idle = asyncio.Event()  # set when the last call ends during a drain
         engine._servers.add(self)
@@ -134,7 +134,7 @@ class FlowServer:
 
         def end(execution: Execution[Any]) -> None:
             answer = _outcome(execution, served.flow)
-            self._running.discard(execution)
+            self._running.pop(execution, None)
             self._leave(counting, answer.code)
             answered(answer)
 
@@ -186,7 +186,7 @@ class FlowServer:
         except Exception:  # noqa: BLE001, S110  # see `_outcome`
             pass
         finally:
-            self._running.discard(execution)
+            self._running.pop(execution, None)
         answer = _outcome(execution, served.flow)
         if call.convert is None or answer.code is not Code.OK:
             return answer
@@ -227,7 +227,7 @@ class FlowServer:
             if call.on_span is not None:
                 call.on_span(trace)
         if not execution.done():
-            self._running.add(execution)
+            self._running[execution] = None
         return execution
 
     def _span_of(self, call: Call, tracer: Tracer | None) -> TraceContext:

@@ -1,5 +1,5 @@
-"""Jobs over seeds of the simulation, while nodes crash, pause, are cut off and lose messages, and a
-coordinator loses its disk.
+"""Jobs over seeds of the simulation, while nodes crash, pause, are restarted, are cut off and lose
+messages, and a coordinator loses its disk.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from holon_actors.distributed import (
     Consensus,
     Coordinator,
     CoordinatorClient,
+    JobCancelled,
     SchedulingSettings,
     Worker,
 )
@@ -52,6 +53,16 @@ async def total(data: list[int]) -> int:
     return sum(data)
 
 
+@flow
+async def uneven(data: list[int]) -> list[int]:
+    """Some calls take much longer than others, so that other workers get copies of them."""
+    calls[data[0]] += 1
+    is_slow = data[-1] % 200 == 199 and calls[data[0]] % 3 != 0
+    await asyncio.sleep(0.002 * len(data) + 4.0 * is_slow)
+    return data
+
+
+calls: Counter[int] = Counter()
 paid: Counter[int] = Counter()
 
 
@@ -62,16 +73,18 @@ async def pay(cents: int) -> int:
     return cents
 
 
-async def work(system: ActorSystem) -> None:
-    engine = Engine(max_concurrency=2, system=system)
-    worker = Worker(
-        flows=[double, total, pay],
+def worker_of(system: ActorSystem) -> Worker:
+    return Worker(
+        flows=[double, total, pay, uneven],
         max_concurrency=2,
-        engine=engine,
+        engine=Engine(max_concurrency=2, system=system),
         name=system.name,
         system=system,
     )
-    await worker.start()
+
+
+async def work(system: ActorSystem) -> None:
+    await worker_of(system).start()
 
 
 async def use(client: JobVerbs) -> None:
@@ -115,10 +128,27 @@ class Cluster:
         self.sim = sim
         self.tables: dict[str, Callable[[], JobTable]] = {}
         self.lost: set[str] = set()
+        self.signals: dict[str, asyncio.Event] = {}  # that end nodes as SIGTERM does
         for name in WORKERS:
-            sim.node(name, start=work)
+            sim.node(name, start=lambda system: self.run(system.name, worker_of(system)))
         for name in COORDINATORS:
             sim.node(name, start=self.coordinate)
+
+    async def run(self, name: str, server: Coordinator | Worker) -> None:
+        signal = self.signals[name] = asyncio.Event()
+        await server.start()
+        await signal.wait()
+        await server.drain(0.5)
+        await server.stop()
+        self.sim.crash(name)
+
+    async def restart_in_turn(self) -> None:
+        """End one node after the other in an orderly way, and start it again."""
+        for name in self.sim.rng.sample(COORDINATORS + WORKERS, 6):
+            await asyncio.sleep(self.sim.draw("until a node is ended", 1_000) / 1_000)
+            self.signals[name].set()
+            await asyncio.sleep(1.5)
+            self.sim.restart(name)
 
     def coordinate(self, system: ActorSystem) -> Any:
         name = system.name
@@ -134,7 +164,7 @@ class Cluster:
         coordinator = Coordinator(workers, consensus=consensus, settings=SETTINGS, system=system)
         self.tables[name] = lambda: coordinator._store.table
         try:
-            await coordinator.start()
+            await self.run(name, coordinator)
         except LogLost:
             assert name in self.lost
 
@@ -177,6 +207,33 @@ async def losing_coordinators(sim: Simulation) -> None:
     await eventually(lambda: cluster.check("a") and cluster.check("b"), within=30)
 
 
+async def restarting(sim: Simulation) -> None:
+    calls.clear()
+    cluster = Cluster(sim)
+    data = list(range(600))
+    async with CoordinatorClient(URLS, system=sim.node("client")) as client:
+
+        async def cut_unevenly() -> None:
+            job = await client.submit(uneven, data, partition="data")
+            assert await client.execute(uneven, data, partition="data") == data
+            assert await job == data
+
+        async def submit_one(x: int) -> None:
+            await asyncio.sleep(sim.draw("until it is submitted", 12_000) / 1_000)
+            job = await client.submit(double, x)
+            if x % 2:
+                job.cancel()
+            try:
+                assert await job == 2 * x
+            except JobCancelled:
+                assert x % 2
+            assert (await client.describe(job.id)).info.status == job.status
+
+        await client.wait_reachable()
+        uses = [cut_unevenly(), use(client), *map(submit_one, range(30))]
+        await within_reason(sim, cluster.restart_in_turn(), *uses)
+
+
 async def paying(sim: Simulation) -> None:
     paid.clear()
     Cluster(sim)
@@ -205,7 +262,7 @@ def test_results_that_stay_at_their_workers_are_there_once_too(
     explore(losing_coordinators, seeds=range(100, 100 + RUNS // 2), faults=FAULTS, shrink_s=0.0)
 
 
-@pytest.mark.parametrize("scenario", [losing_workers, losing_coordinators, paying])
+@pytest.mark.parametrize("scenario", [losing_workers, losing_coordinators, restarting, paying])
 def test_each_result_is_there_once_whatever_fails(scenario: Any) -> None:
     explore(scenario, seeds=RUNS, faults=FAULTS, shrink_s=0.0)
 

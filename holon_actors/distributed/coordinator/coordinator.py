@@ -172,6 +172,13 @@ class Coordinator(Lifecycle, JobVerbs):
 
     async def start(self) -> None:
         """Dial the workers, and listen. Raises `NoWorkers` if the backend cannot be reached."""
+        try:
+            await self._start()
+        except BaseException:
+            await self.stop()
+            raise
+
+    async def _start(self) -> None:
         if self._cluster is not None:
             await connect(self._cluster)
         self.system._metric_sources[self._read_metrics] = None

@@ -78,7 +78,7 @@ class ReplicatedStore:
             system=system,
         )
         self._epoch = 0
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[asyncio.Task[None], None] = {}  # in order, as simulations need
         self._closing: asyncio.Task[None] | None = None
 
     @property
@@ -136,8 +136,8 @@ class ReplicatedStore:
         """Have the group make a change."""
         proposing = self._propose(Change(self._epoch, change), then)
         task = self._system.loop.create_task(proposing)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
 
     async def _propose(self, change: Change, then: Callable[[BaseException | None], None]) -> None:
         try:

@@ -86,7 +86,14 @@ class Worker(FlowServing):
         return None if self.system.endpoint is None else endpoint_url(self.system.endpoint)
 
     async def start(self) -> None:
-        """Take tasks from now on."""
+        """Take tasks from now on. Raises `EndpointInUse` if `bind` is taken."""
+        try:
+            await self._start()
+        except BaseException:
+            await self.stop()
+            raise
+
+    async def _start(self) -> None:
         await self._start_engine()
         clock = self.system.loop.time
         server = FlowServer(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,6 +19,7 @@ from holon_actors.distributed import (
 )
 from holon_actors.distributed.consensus import MemberStopped, RaftGroup
 from holon_actors.distributed.coordinator.job_runner import JobRunner
+from holon_actors.storage import StorageError
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.kit import working
 
@@ -290,6 +292,20 @@ def test_a_time_limit_goes_on_while_no_coordinator_leads() -> None:
             assert sim.time() - began < 8.0
 
     Simulation(1).run(scenario)
+
+
+async def test_a_coordinator_that_cannot_start_frees_its_address(tmp_path: Path) -> None:
+    address = f"ipc://{tmp_path}/c.sock"
+    (tmp_path / "file").touch()
+
+    def made(folder: str) -> Coordinator:
+        consensus = Consensus(members=[address], data_dir=tmp_path / folder)
+        return Coordinator(bind=address, consensus=consensus)
+
+    with pytest.raises(StorageError):
+        await made("file").start()
+    async with made("folder") as coordinator:
+        assert await coordinator.jobs() == []
 
 
 def test_a_coordinator_has_to_be_among_the_members() -> None:

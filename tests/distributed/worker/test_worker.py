@@ -10,8 +10,9 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
+from holon_transports import EndpointInUse
 
-from holon_actors import Engine, RemoteError, ResourceLimits, flow
+from holon_actors import Engine, EngineClosed, RemoteError, ResourceLimits, flow
 from holon_actors.distributed import Coordinator, NoWorkers, PoisonTask, SchedulingSettings, Worker
 from holon_actors.distributed.coordinator import crew
 from tests.support.waiting import until
@@ -143,6 +144,16 @@ async def test_tasks_that_outlast_the_drain_of_their_worker_go_to_another_one(
         async with joining(coordinator, {"work": lambda x: 2 * x}):
             assert await leaving.drain(0.0) == 1
             assert await result == 10
+
+
+async def test_a_worker_that_cannot_listen_leaves_no_engine_running(
+    coordinator: Coordinator,
+) -> None:
+    engine = Engine()
+    with pytest.raises(EndpointInUse):
+        await Worker(bind=coordinator.endpoint, flows=[square], engine=engine).start()
+    with pytest.raises(EngineClosed):
+        await engine.execute(square, 2)
 
 
 async def test_a_worker_may_come_back_under_its_name(coordinator: Coordinator) -> None:
