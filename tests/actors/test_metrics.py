@@ -10,6 +10,7 @@ from holon_actors.actors import metrics
 from holon_actors.actors.metrics import read_system
 from holon_actors.metric_values import Distribution
 from tests.actors.kit import Boom, Echo, Scripted, until
+from tests.support.account import Account, Balance
 
 
 def handled(system: ActorSystem, actor: str) -> int:
@@ -102,3 +103,15 @@ async def test_links_to_other_nodes_are_named_by_their_peer() -> None:
 
 async def test_a_system_that_was_never_used_has_no_metrics() -> None:
     assert list(read_system(ActorSystem("unused"))) == []
+
+
+async def test_an_actor_in_a_process_is_counted_under_its_own_class(system: ActorSystem) -> None:
+    read_system(system)
+    ada = system.spawn(Account, dispatcher="process")
+    ada.tell("fail")
+    await ada.ask(Balance(), 50)
+    readings = read_system(system)
+    assert readings.value(metrics.ACTORS, "Account") == 1
+    assert readings.value(metrics.RESTARTS, "Account") == 1
+    await until(lambda: handled(system, "Account") > 0)
+    assert "ProcessProxy" not in readings.text()

@@ -16,7 +16,7 @@ from holon_actors.actors.kernel._holding import is_held
 from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
 from holon_actors.actors.kernel._state import State
 
-__all__ = ["SORTS", "Picker", "kind_of", "row_of", "walk"]
+__all__ = ["SORTS", "Picker", "row_of", "walk"]
 
 # Sort keys. The largest value comes first.
 SORTS: dict[str, Callable[[Cell, float], float]] = {
@@ -85,15 +85,6 @@ class Picker:
         return ActorPage([row_of(cell, self._now) for cell in self.chosen()], self.total)
 
 
-def kind_of(cell: Cell) -> str:
-    """Return the name of the actor's class.
-
-    The cell of an actor in a process of its own has the class of a proxy, and the name beside it.
-    """
-    kind: str = getattr(cell, "_kind", cell._cls.__name__)
-    return kind
-
-
 def row_of(cell: Cell, now: float) -> ActorRow:
     """Return the row that describes an actor at the time `now`."""
     message: Any = current_message(cell)
@@ -101,7 +92,7 @@ def row_of(cell: Cell, now: float) -> ActorRow:
     rare = cell._rare
     return ActorRow(
         path=cell.path,
-        kind=kind_of(cell),
+        kind=cell._cls.__name__,
         state="paused" if is_held(cell) and cell._state is State.RUNNING else cell._state.value,
         mailbox_depth=cell.depth,
         processed=cell._processed,

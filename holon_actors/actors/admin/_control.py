@@ -30,8 +30,9 @@ async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) 
     if isinstance(cell, Refused):
         return cell
     await _load_pydantic(system)
+    near = getattr(cell, "_module", cell._cls.__module__)  # a process actor has a proxy here
     try:
-        message = message_from(request.text, system.ref, near=cell._cls.__module__)
+        message = message_from(request.text, system.ref, near=near)
         if request.ask:
             return Asked(plain(await cell.ask(message, request.timeout_s)))
         return await _send(cell, message, request.timeout_s)

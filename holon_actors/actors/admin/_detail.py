@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.actors.admin import _stacks
-from holon_actors.actors.admin._actor_list import kind_of, row_of
+from holon_actors.actors.admin._actor_list import row_of
 from holon_actors.actors.admin.messages import ActorDetail
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._threads import ThreadCell
@@ -44,10 +44,8 @@ def class_name_of(cell: Cell) -> str:
 
     For an actor in a process of its own, only the plain class name is known here.
     """
-    kind = kind_of(cell)
-    return (
-        kind if kind != cell._cls.__name__ else f"{cell._cls.__module__}.{cell._cls.__qualname__}"
-    )
+    cls = cell._cls
+    return cls.__name__ if hasattr(cell, "pid") else f"{cls.__module__}.{cls.__qualname__}"
 
 
 def _dispatcher_of(cell: Cell) -> str:

@@ -8,8 +8,8 @@ its end.
 To note a turn takes about as long as to handle a small message. If actors are busy, only some of
 the turns are therefore noted, each for itself and those that were left out before it.
 
-Actors with a thread or a process of their own are not measured, nor is anything in a simulation,
-where time stands still while a handler runs.
+Actors with a thread of their own are not measured, nor is anything in a simulation, where time
+stands still while a handler runs. The time of a process actor includes the way there and back.
 """
 
 from __future__ import annotations

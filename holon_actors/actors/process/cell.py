@@ -8,7 +8,7 @@ actors of the process, unknown to this system, may live below the cell.
 from __future__ import annotations
 
 from contextvars import copy_context
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel import _lifecycle
@@ -35,10 +35,16 @@ if TYPE_CHECKING:
 __all__ = ["ProcessCell"]
 
 
+@lru_cache(maxsize=1024)
+def _proxy_named(name: str) -> type[ProcessProxy]:
+    """Return a class of proxies that has the name of the actor's class, as metrics go by that."""
+    return type(name, (ProcessProxy,), {"__module__": ProcessProxy.__module__})
+
+
 class ProcessCell(Cell):
     """The cell of an actor that lives in a process of its own."""
 
-    __slots__ = ("_kind", "_starts", "_variables", "child", "spawn_spec")
+    __slots__ = ("_kind", "_module", "_starts", "_variables", "child", "spawn_spec")
 
     def __init__(
         self,
@@ -58,8 +64,9 @@ class ProcessCell(Cell):
         self._variables = packed_variables(copy_context())
         self.child: ActorProcess | None = None
         self._kind = cls.__name__
+        self._module = cls.__module__
         self._starts = 0
-        super().__init__(system, parent, name, ProcessProxy, (), None, mailbox, policy)
+        super().__init__(system, parent, name, _proxy_named(self._kind), (), None, mailbox, policy)
 
     @property
     def name(self) -> str:

@@ -283,3 +283,18 @@ async def test_the_log_is_kept_from_the_start_if_somebody_may_attach(bank, admin
     page = await admin.ask(GetSystemLog())
     assert page.lines[-1].text == "low on stock"
     assert (await admin.ask(GetSystemLog(page.lines[-1].number))).lines == []
+
+
+async def test_a_short_name_of_a_message_is_that_of_the_module_of_a_process_actor(
+    bank, admin, monkeypatch
+):
+    asked = []
+
+    def note(text, to_ref, *, near):
+        asked.append(near)
+        return Balance()
+
+    monkeypatch.setattr("holon_actors.actors.admin._control.message_from", note)
+    bank.spawn(Account, name="ada", dispatcher="process")
+    assert await admin.ask(Deliver("/user/ada", '{"type": "Balance"}', True, 50), 50) == Asked(0)
+    assert asked == [Account.__module__]
