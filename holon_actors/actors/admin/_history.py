@@ -75,7 +75,9 @@ class EventHistory:
         self._count += 1
         path, text = _described(event)
         kind = type(event).__name__
-        self._kept.append((self._count, now, kind, path, text[:_TEXT_MAX]))
+        # File names may have surrogates, with which no page of events could be sent.
+        text = text[:_TEXT_MAX].encode(errors="backslashreplace").decode()
+        self._kept.append((self._count, now, kind, path, text))
 
     def page(self, after: int) -> SystemEventPage:
         """Return the events numbered above `after`, oldest first."""

@@ -87,11 +87,12 @@ def _line(number: int, record: logging.LogRecord) -> SystemLogLine:
     try:
         text = record.getMessage()
     except Exception:  # noqa: BLE001  # the message may not fit its arguments
-        text = str(record.msg)
+        message = record.msg
+        text = message if type(message) is str else f"<a {type(message).__name__} without a text>"
     if record.exc_info and record.exc_info[0] is not None:
         text += "\n" + "".join(traceback.format_exception(*record.exc_info)).rstrip()
     elif record.exc_text:
         text += "\n" + record.exc_text
-    return SystemLogLine(
-        number, record.created, record.levelname or "", record.name or "", text[:_TEXT_MAX]
-    )
+    # File names may have surrogates, with which no page of lines could be sent.
+    text = text[:_TEXT_MAX].encode(errors="backslashreplace").decode()
+    return SystemLogLine(number, record.created, record.levelname or "", record.name or "", text)

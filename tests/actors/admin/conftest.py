@@ -27,7 +27,8 @@ def runtime_dir(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 @pytest.fixture
 async def bank() -> AsyncIterator[ActorSystem]:
-    async with ActorSystem("bank", attach=True) as system:
+    # On a busy machine any handler may seem to block, which would be one more event and log line.
+    async with ActorSystem("bank", attach=True, slow_handler=600) as system:
         yield system
         for actor in system.snapshot():
             ref = system.lookup(actor.path)

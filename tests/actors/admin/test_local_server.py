@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import socket
 import struct
@@ -20,6 +21,8 @@ from holon_actors.actors.admin import (
     Deliver,
     GetIdentity,
     GetStacks,
+    GetSystemEvents,
+    GetSystemLog,
     Identity,
     Inspect,
     ListActors,
@@ -82,10 +85,16 @@ class Elsewhere:
 
 @pytest.fixture
 def elsewhere(monkeypatch: pytest.MonkeyPatch) -> Iterator[Elsewhere]:
-    monkeypatch.setattr(_local_server, "BLOCKED_S", 0.05)
+    monkeypatch.setattr(_local_server, "BLOCKED_S", 15)  # a busy machine is no blocked loop
     system = Elsewhere()
     yield system
     system.close()
+
+
+@pytest.fixture
+def impatient(elsewhere: Elsewhere, monkeypatch: pytest.MonkeyPatch) -> None:
+    """For tests that block the loop."""
+    monkeypatch.setattr(_local_server, "BLOCKED_S", 0.05)
 
 
 @contextlib.contextmanager
@@ -111,7 +120,7 @@ def test_it_answers_like_the_actor_request_after_request(elsewhere):
         assert isinstance(asked(stream, "what?"), Refused)
 
 
-def test_a_blocked_loop_is_seen_from_outside_with_who_blocks_it(elsewhere):
+def test_a_blocked_loop_is_seen_from_outside_with_who_blocks_it(elsewhere, impatient):
     with connected() as stream:
         elsewhere.block()
         answer = asked(stream, ListActors("/user"))
@@ -127,7 +136,7 @@ def test_a_blocked_loop_is_seen_from_outside_with_who_blocks_it(elsewhere):
             pass
 
 
-def test_an_order_to_a_blocked_loop_is_not_carried_out_later(elsewhere):
+def test_an_order_to_a_blocked_loop_is_not_carried_out_later(elsewhere, impatient):
     with connected() as stream:
         elsewhere.block()
         answer = asked(stream, Deliver("/user/hog", '"late"', ask=False))
@@ -168,6 +177,27 @@ def test_an_answer_that_cannot_travel_is_refused(elsewhere, monkeypatch):
     with connected() as stream:
         assert asked(stream, GetIdentity()).error == "CodecError"
         assert isinstance(asked(stream, ListActors()), ActorPage)
+
+
+def test_a_file_name_that_is_no_unicode_hides_neither_log_nor_events(elsewhere):
+    class Reader(Actor):
+        def receive(self, message, sender):
+            raise ValueError("no file \udcff")
+
+    async def fail():
+        with pytest.raises(ValueError, match="no file"):
+            await elsewhere.system.spawn(Reader).ask("read")
+
+    logging.getLogRecordFactory()("shop", 30, "", 0, "skipped \udcff", (), None)
+    with connected() as stream:
+        logging.disable()  # pytest cannot pass such a line between its processes
+        try:
+            asyncio.run_coroutine_threadsafe(fail(), elsewhere.loop).result(20)
+            events = asked(stream, GetSystemEvents()).events
+        finally:
+            logging.disable(logging.NOTSET)
+        assert any(event.text.endswith("no file \\udcff") for event in events)
+        assert "skipped \\udcff" in [line.text for line in asked(stream, GetSystemLog()).lines]
 
 
 def test_more_than_so_many_connections_are_refused(elsewhere, monkeypatch):

@@ -77,3 +77,12 @@ def test_a_factory_that_the_program_has_set_since_stays() -> None:
         LOGGER.warning("still made")
     finally:
         logging.setLogRecordFactory(before)
+
+
+def test_a_message_that_has_no_text_raises_nothing_in_the_program(tail: LogTail) -> None:
+    class Mute:
+        def __str__(self) -> str:
+            raise ValueError("no text")
+
+    logging.getLogRecordFactory()("shop", 30, "", 0, Mute(), (), None)
+    assert [line.text for line in tail.page(0).lines] == ["<a Mute without a text>"]
