@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, TypeVar
 
 from holon_actors import viz
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows import Flow
 
 __all__ = ["Debugger"]
+
+T = TypeVar("T")
 
 
 class Debugger(EndedByBlock):
@@ -118,8 +120,8 @@ class Debugger(EndedByBlock):
         """Return the run as data."""
         return self._debugger.recording()
 
-    def _wait_for(self, command: Callable[[], Awaitable[viz.DebugState]]) -> viz.DebugState:
-        async def within_limit() -> viz.DebugState:
+    def _wait_for(self, command: Callable[[], Awaitable[T]]) -> T:
+        async def within_limit() -> T:
             async with asyncio.timeout(self._timeout_s):
                 return await command()
 
@@ -128,8 +130,10 @@ class Debugger(EndedByBlock):
     # --- end ---
 
     def cancel(self) -> None:
-        """Cancel the flow. It can be run again."""
-        self._loop.run(self._debugger.stop())
+        """Cancel the flow. It can be run again. Raises `TimeoutError` like a step, as a function
+        that runs in a thread has to end first.
+        """
+        self._wait_for(self._debugger.stop)
 
     def stop(self) -> None:
         """Cancel the flow, and end the thread. Does nothing if it is called again."""

@@ -186,6 +186,27 @@ def test_a_time_limit_is_for_each_command(holon, flows_file):
     assert ended.code == 124
 
 
+def test_a_function_that_never_returns_does_not_keep_the_command_from_ending(real_holon, write):
+    file = write(
+        "stuck.py",
+        """
+        import threading
+        from holon_actors import flow
+
+        @flow
+        def stuck(x: int) -> None:
+            threading.Event().wait()
+        """,
+    )
+    assert real_holon("debug", file, "--input", "1", "--timeout", "2s", stdin="step\n").code == 124
+
+
+def test_the_spaces_in_a_condition_are_kept(holon, file):
+    lines = 'break shout if value == "a  b"\nresume\nquit\n'
+    ended = holon("debug", f"{file}:names", "--input", "a  b", stdin=lines)
+    assert ended.out.splitlines()[-1] == 'shout (breakpoint shout): "a  b"'
+
+
 @pytest.fixture
 def typing(start_holon):
     """Start `holon debug` at a terminal. Returns the process, and functions to type a line and to

@@ -152,7 +152,7 @@ class Commands:
     def _break(self, rest: str) -> Answer:
         flow = self._running("break")
         if rest:
-            flow.set_breakpoint(rest.split())
+            flow.set_breakpoint(rest)
         shown = [str(each) for each in flow.breakpoints]
         lines = [f"{number:>4} {each}" for number, each in enumerate(shown, 1)]
         return Answer("\n".join(lines) or "no breakpoints", shown)

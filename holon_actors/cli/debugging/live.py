@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import threading
 from collections.abc import Callable
 from types import TracebackType
 from typing import Any, Self
@@ -19,6 +21,8 @@ from holon_actors.viz import Breakpoint, DebugState, RecordedRun, Recording
 __all__ = ["LiveRun"]
 
 _MAX_INPUT = parse_size("64MB")
+_END_S = 3.0  # for a cancelled flow to end
+_CONDITION = re.compile(r"(?:^|\s)(?:if|when)(?:\s+|$)")
 
 
 class LiveRun:
@@ -41,7 +45,10 @@ class LiveRun:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self._debugger.stop()
+        # A function that blocks cannot be cancelled. It ends with the process.
+        ending = threading.Thread(target=self._debugger.stop, name="debugger's end", daemon=True)
+        ending.start()
+        ending.join(_END_S)
 
     # --- looking ---
 
@@ -124,15 +131,12 @@ class LiveRun:
         value = input_of(node, [text], _MAX_INPUT, None, as_json=False)
         self._debugger.edit(coerce_input(node, value))
 
-    def set_breakpoint(self, words: list[str]) -> Breakpoint:
+    def set_breakpoint(self, text: str) -> Breakpoint:
         """Set the breakpoint that `NODE`, `tag TAG` or `error [NODE]` describe, with `if CONDITION`
         behind it.
         """
-        condition = ""
-        at = next((at for at, word in enumerate(words) if word in ("if", "when")), None)
-        if at is not None:
-            words, condition = words[:at], " ".join(words[at + 1 :])
-        match words:
+        where, condition, *_ = *_CONDITION.split(text, maxsplit=1), ""
+        match where.split():
             case ["error", *rest] if len(rest) < 2:
                 place: dict[str, Any] = {"on_error": True, "node": rest[0] if rest else None}
             case ["tag", tag]:

@@ -27,7 +27,7 @@ class Breakpoint:
     tag: str | None = None
     on_error: bool = False
     when: Callable[[Any], object] | None = None
-    once: bool = False  # removed by the first stop
+    once: bool = False  # removed by the next stop at any breakpoint, and by the end of the run
 
     def __str__(self) -> str:
         where = [] if self.node is None else [self.node]
@@ -64,7 +64,7 @@ def _first(
         if each.when is None:
             return each, f"breakpoint {each}"
         try:
-            holds = each.when(subject)
+            holds = bool(each.when(subject))  # that of an array raises
         except Exception as error:  # noqa: BLE001  # the user's own code
             text = f"{type(error).__name__}: {error}"
             return each, f"the condition of breakpoint {each} failed: {text}"

@@ -54,6 +54,7 @@ class Debugger:
 
     def _begin(self, *, stop_first: bool) -> None:
         self._outcome = None
+        self._first_edited: NodeRun | None = None  # the history may drop it
         self._control: Control[Release] = Control(self._history_limit, stop_first=stop_first)
         self._runner = PausingRunner(self._control, self._breakpoints, self._changed_anywhere)
 
@@ -174,6 +175,7 @@ class Debugger:
             pause = self._control.pauses[0]
             pause.run.value, pause.run.edited = as_one_input(value), True
             pause.again = pause.error is not None
+            self._first_edited = self._first_edited or pause.run
 
     async def wait(self) -> DebugState:
         """Wait for the next pause or the end if the flow is running, and return the state."""
@@ -244,7 +246,8 @@ class Debugger:
         """Return the run as data, to be looked at later. Raises `StillRunning` before its end."""
         if self._outcome is None:
             raise StillRunning("there is no recording yet", self.state.status)
-        return Recording.of(self.flow.meta.name, self._input, self._outcome, self.history)
+        name, edited = self.flow.meta.name, self._first_edited
+        return Recording.of(name, self._input, self._outcome, self.history, edited=edited)
 
     # --- waiting ---
 
@@ -287,6 +290,7 @@ class Debugger:
         await change
 
     def _ended(self, succeeded: bool, result: Any) -> None:
+        self._runner.end_run_to()
         self._outcome = succeeded, result
         self._changed()
 

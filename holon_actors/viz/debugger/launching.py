@@ -54,7 +54,6 @@ class Launched:
         if place == "loop":
             running = call(value) if flow.is_async else runner.run_beside(call, value)
             self._task = self._loop.create_task(self._drive(running), context=context)
-            self._cancel = self._task.cancel
         else:
             work = self._run_coroutine if flow.is_async else attempt
             arguments = (self._work, work, call, value)
@@ -66,9 +65,14 @@ class Launched:
         """Cancel the flow. A synchronous function that runs in a thread goes on to its end."""
         self._runner.abandon()
         if self._cancel is not None:
-            self._cancel()
+            with suppress(RuntimeError):  # the loop of its thread has closed: the flow has ended
+                self._cancel()
 
     async def _drive(self, running: Coroutine[Any, Any, Any]) -> None:
+        # Not earlier: a task that is cancelled before its first step would never report its end.
+        task = asyncio.current_task()
+        assert task is not None
+        self._cancel = task.cancel
         try:
             with using_clock(PausedClock(current_clock())):
                 result = await running

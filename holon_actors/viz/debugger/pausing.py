@@ -55,6 +55,13 @@ class PausingRunner:
             for pause in tuple(self._control.pauses):
                 pause.waits_for.cancel()
 
+    def end_run_to(self) -> None:
+        """Remove the breakpoints that were set for one stop only."""
+        with self.lock:
+            for each in tuple(self._breakpoints):
+                if each.once:
+                    self._breakpoints.remove(each)
+
     # --- NodeRunner ---
 
     def run(self, path: str, flow: Flow[Any, Any], call: Callable[[Any], Any], value: Any) -> Any:
@@ -131,11 +138,10 @@ class PausingRunner:
     ) -> Pause[Release] | None:
         since_s = current_clock().monotonic()
         with self.lock:
-            if hit is not None and hit[0].once:
-                if hit[0] in self._breakpoints:
-                    self._breakpoints.remove(hit[0])
-                else:  # another branch has met it
-                    hit = None
+            if hit is not None and hit[0].once and hit[0] not in self._breakpoints:
+                hit = None  # another branch has met it
+            if hit is not None:
+                self.end_run_to()
             pause = report("" if hit is None else hit[1])
         if pause is not None:
             pause.since_s = since_s

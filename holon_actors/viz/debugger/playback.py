@@ -39,8 +39,9 @@ class Playback:
         return self.current
 
     def step(self) -> RecordedRun | None:
-        """Go to the next node that is not within the current one."""
-        return self._leave(self.current)
+        """Go to the next node that is not within the current one, unless that is the outermost."""
+        run = self.current
+        return self.step_into() if run is None or run.parent is None else self._leave(run)
 
     def step_out(self) -> RecordedRun | None:
         """Go to the first node after the composition around the current one."""

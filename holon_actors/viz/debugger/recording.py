@@ -73,13 +73,21 @@ class Recording:
 
     @classmethod
     def of(
-        cls, flow: str, value: Any, outcome: tuple[bool, Any], history: Iterable[NodeRun]
+        cls,
+        flow: str,
+        value: Any,
+        outcome: tuple[bool, Any],
+        history: Iterable[NodeRun],
+        *,
+        edited: NodeRun | None = None,
     ) -> Self:
-        """Return the recording of a run that has ended."""
+        """Return the recording of a run that has ended. `edited` is a run whose value was edited,
+        as `history` may not have it any more.
+        """
         history = tuple(history)
         succeeded, result = outcome
-        edited = next((run.node for run in history if run.edited), None)
-        problem = "" if edited is None else f"a value was edited at {edited!r}"
+        edited = edited or next((run for run in history if run.edited), None)
+        problem = "" if edited is None else f"a value was edited at {edited.node!r}"
         if not succeeded and not isinstance(result, Exception):
             problem = "the run was cancelled"
         given = repr(value)
