@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections import deque
 from typing import TYPE_CHECKING, Any
@@ -13,11 +14,25 @@ if TYPE_CHECKING:
 
     from holon_actors.tracer import SpanRecord
 
-__all__ = ["OtlpExporter"]
+__all__ = ["OtlpExporter", "sender_class"]
 
 EVERY_S = 1.0
 BATCH = 512
 WAITING_MAX = 20_000  # spans; if the collector is slower, the oldest are dropped
+CLOSE_S = 30.0
+
+_logger = logging.getLogger("holon_actors")
+
+
+def sender_class() -> Any:
+    """Return the exporter of OpenTelemetry. Raises `MissingExtra`."""
+    try:
+        from opentelemetry.exporter.otlp.proto.http.trace_exporter import (  # noqa: PLC0415
+            OTLPSpanExporter,
+        )
+    except ImportError as error:
+        raise MissingExtra("viz", "sending traces to a collector") from error
+    return OTLPSpanExporter
 
 
 class OtlpExporter:
@@ -26,14 +41,8 @@ class OtlpExporter:
     """
 
     def __init__(self, url: str) -> None:
-        try:
-            from opentelemetry.exporter.otlp.proto.http.trace_exporter import (  # noqa: PLC0415
-                OTLPSpanExporter,
-            )
-        except ImportError as error:
-            raise MissingExtra("viz", "sending traces to a collector") from error
         path = "" if url.rstrip("/").endswith("/v1/traces") else "/v1/traces"
-        self._exporter = OTLPSpanExporter(url.rstrip("/") + path)
+        self._exporter = sender_class()(url.rstrip("/") + path)
         self._resources: dict[str, Any] = {}  # by the name of the system
         self._waiting: deque[SpanRecord] = deque(maxlen=WAITING_MAX)
         self._ending = threading.Event()
@@ -45,10 +54,10 @@ class OtlpExporter:
         self._waiting.append(span)
 
     def close(self) -> None:
-        """Send what is left. Waits some seconds for a collector that does not answer."""
+        """Send what is left. Gives up at the first failure, and after `CLOSE_S` seconds."""
         self._ending.set()
-        self._thread.join()
-        self._exporter.shutdown()  # type: ignore[no-untyped-call]
+        self._thread.join(CLOSE_S)
+        self._exporter.shutdown()
 
     def _run(self) -> None:
         while not self._ending.wait(EVERY_S):
@@ -58,8 +67,19 @@ class OtlpExporter:
     def _send(self) -> None:
         while self._waiting:
             count = min(len(self._waiting), BATCH)
-            # It logs what it cannot send, and gives up after some attempts.
-            self._exporter.export([self._converted(self._waiting.popleft()) for _ in range(count)])
+            sent = self._send_batch([self._waiting.popleft() for _ in range(count)])
+            if not sent and self._ending.is_set():  # each further batch would take as long
+                self._waiting.clear()
+
+    def _send_batch(self, spans: list[SpanRecord]) -> bool:
+        from opentelemetry.sdk.trace.export import SpanExportResult  # noqa: PLC0415
+
+        try:  # it logs what it cannot send, and gives up after some attempts
+            result = self._exporter.export([self._converted(span) for span in spans])
+        except Exception as error:  # noqa: BLE001  # some versions raise if nobody listens
+            _logger.warning("%d spans were not sent: %r", len(spans), error)
+            return False
+        return result is SpanExportResult.SUCCESS
 
     def _converted(self, span: SpanRecord) -> ReadableSpan:
         from opentelemetry.sdk.resources import Resource  # noqa: PLC0415
@@ -81,6 +101,8 @@ class OtlpExporter:
             flags = TraceFlags(TraceFlags.SAMPLED)
             return SpanContext(int(span.trace_id, 16), int(span_id, 16), False, flags)
 
+        # File names may have surrogates, with which the whole batch would be lost.
+        error = span.error.encode(errors="backslashreplace").decode()
         return ReadableSpan(
             name=span.name,
             context=context(span.span_id),
@@ -88,7 +110,7 @@ class OtlpExporter:
             resource=resource,
             attributes={f"holon.{name}": value for name, value in span.attributes.items()},
             kind=kinds.get(span.kind, SpanKind.INTERNAL),
-            status=Status(StatusCode.ERROR, span.error) if span.error else Status(StatusCode.UNSET),
+            status=Status(StatusCode.ERROR, error) if error else Status(StatusCode.UNSET),
             start_time=int(span.start * 1e9),
             end_time=int(span.end * 1e9),
         )

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import os
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import ExitStack
 from typing import Any, Protocol, Self
 
 from holon_actors.actors import ActorSystem
@@ -13,15 +16,20 @@ from holon_actors.actors.tracing import trace_actors, untrace_actors
 from holon_actors.errors import ConfigError
 from holon_actors.tracer import SpanRecord, Tracer
 from holon_actors.viz.tracing.chrome import write_chrome_trace
+from holon_actors.viz.tracing.otlp import OtlpExporter, sender_class
 from holon_actors.viz.tracing.trace_text import trace_text
 
 __all__ = ["SpanExporter", "TraceRecorder"]
 
 KEPT = 100_000
 
+_logger = logging.getLogger("holon_actors")
+
 
 class SpanExporter(Protocol):
-    """Takes spans that have ended. `export` must not block; any thread may call it."""
+    """Takes spans that have ended. `export` must not block; any thread may call it. Its first error
+    is logged, and none reaches the program.
+    """
 
     def export(self, span: SpanRecord) -> None: ...
 
@@ -61,11 +69,12 @@ class TraceRecorder:
         self._sample = sample
         self._file = file
         self._spans: deque[SpanRecord] = deque(maxlen=KEPT)
-        self._exporters = [] if exporter is None else [exporter]
+        self._given = [] if exporter is None else [exporter]
+        self._exporters: list[SpanExporter] = []  # since the last start
+        self._otlp = otlp
+        self._is_recording = self._has_warned = False
         if otlp is not None:
-            from holon_actors.viz.tracing.otlp import OtlpExporter  # noqa: PLC0415  # an extra
-
-            self._exporters.append(OtlpExporter(otlp))
+            sender_class()
 
     @property
     def spans(self) -> tuple[SpanRecord, ...]:
@@ -81,6 +90,8 @@ class TraceRecorder:
         for system in self._systems:
             if system._tracer is not None:
                 raise ConfigError(f"the traces of {system.name} are being recorded already")
+        self._exporters = self._given + ([] if self._otlp is None else [OtlpExporter(self._otlp)])
+        self._is_recording = True
         for system in self._systems:
             clock = system._dispatcher.clock
             finished = self._take()
@@ -98,16 +109,32 @@ class TraceRecorder:
     def _export(self, span: SpanRecord) -> None:
         self._spans.append(span)
         for exporter in self._exporters:
-            exporter.export(span)
+            try:
+                exporter.export(span)
+            except Exception:  # else the handler of the span would fail
+                if not self._has_warned:
+                    self._has_warned = True
+                    _logger.exception("an exporter of spans has failed")
 
     def stop(self) -> None:
-        """Record no more, send what is left, and write the file."""
-        for system in self._systems:
-            untrace_actors(system)
-        for exporter in self._exporters:
-            exporter.close()
-        if self._file is not None:
-            write_chrome_trace(self._spans, self._file)
+        """Record no more, send what is left, and write the file. Does nothing unless it records."""
+        if self._untrace():
+            self._finish()
+
+    def _untrace(self) -> bool:
+        """Record no more. Returns whether it did until now."""
+        did, self._is_recording = self._is_recording, False
+        if did:
+            for system in self._systems:
+                untrace_actors(system)
+        return did
+
+    def _finish(self) -> None:
+        with ExitStack() as steps:  # the failure of one leaves no other undone
+            for exporter in self._exporters:
+                steps.callback(exporter.close)
+            if self._file is not None:
+                write_chrome_trace(self.spans, self._file)
 
     def __enter__(self) -> Self:
         self.start()
@@ -115,3 +142,10 @@ class TraceRecorder:
 
     def __exit__(self, *error: object) -> None:
         self.stop()
+
+    async def __aenter__(self) -> Self:
+        return self.__enter__()
+
+    async def __aexit__(self, *error: object) -> None:
+        if self._untrace() and (self._exporters or self._file is not None):
+            await asyncio.to_thread(self._finish)
