@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import Collection
 from contextlib import suppress
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 __all__ = ["Dashboard"]
 
 HOST = "127.0.0.1"
+_LAST_S = 1.0  # for requests that are under way at the end
 
 
 class Dashboard(Lifecycle):
@@ -46,12 +48,17 @@ class Dashboard(Lifecycle):
         self._tokens = BearerTokens(tokens)
         self._server: PageServer | None = None
         self._runner: web.AppRunner | None = None
+        self._turn = asyncio.Lock()  # a stop waits for a start that is under way
 
     async def start(self) -> None:
         """Listen. Raises `EndpointInUse`, an `OSError`, if the port is taken, `MissingExtra`
         without aiohttp, and `ConfigError` if the dashboard has started before or the system has
         `attach=False`.
         """
+        async with self._turn:
+            await self._start()
+
+    async def _start(self) -> None:
         if self._runner is not None:
             raise ConfigError("the dashboard has started before: make a new one")
         try:
@@ -66,12 +73,16 @@ class Dashboard(Lifecycle):
             await source.ask(GetSystemLog())  # lines are kept from here on, if they were not before
         self._server = PageServer(source, self._tokens)
         application = self._server.application()
-        self._runner = web.AppRunner(application, handler_cancellation=True, access_log=None)
-        await self._runner.setup()
+        self._runner = web.AppRunner(
+            application, handler_cancellation=True, access_log=None, shutdown_timeout=_LAST_S
+        )
         try:
+            await self._runner.setup()
             await web.TCPSite(self._runner, HOST, self.port).start()
-        except OSError as error:
-            await self.stop()
+        except BaseException as error:
+            await self._stop()
+            if not isinstance(error, OSError):
+                raise
             reason = os.strerror(error.errno) if error.errno else str(error)
             raise EndpointInUse(self.address, reason) from error
         self.port = self._runner.addresses[0][1]
@@ -100,6 +111,10 @@ class Dashboard(Lifecycle):
 
     async def stop(self) -> None:
         """End."""
+        async with self._turn:
+            await self._stop()
+
+    async def _stop(self) -> None:
         await self.drain()
         if self._runner is not None:
             await self._runner.cleanup()

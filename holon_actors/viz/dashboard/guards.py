@@ -32,6 +32,8 @@ HEADERS = {
 }
 
 _LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
+# A socket of IPv6 can connect to an address of IPv4. Its line has "::ffff:" in front of both ends.
+_MAPPED = "0" * 16 + ("FFFF0000" if sys.byteorder == "little" else "0000FFFF")
 
 
 def names_loopback(host: str) -> bool:
@@ -44,12 +46,14 @@ def names_loopback(host: str) -> bool:
 
 def owner_of(client: tuple[str, int], server: tuple[str, int], table: str) -> int | None:
     """Return the user id of a client, or None if the table does not have its end of the connection.
-    `table` is the text of `/proc/net/tcp`.
+    `table` is the text of `/proc/net/tcp` or `/proc/net/tcp6`.
     """
     # A busy server has many connections, so the lines are not taken apart.
-    ends = f" {_hexadecimal(client)} {_hexadecimal(server)} "
-    begin = table.find(ends)
-    return None if begin < 0 else int(table[begin:].split(None, 7)[6])
+    for prefix in ("", _MAPPED):
+        begin = table.find(f" {prefix}{_hexadecimal(client)} {prefix}{_hexadecimal(server)} ")
+        if begin >= 0:
+            return int(table[begin:].split(None, 7)[6])
+    return None
 
 
 def _hexadecimal(address: tuple[str, int]) -> str:

@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -34,7 +35,7 @@ _TYPES = {
 }
 _BODY_MAX = 1_000_000
 _UNREAD_MAX = 20
-_CONNECTIONS = Path("/proc/net/tcp")
+_CONNECTIONS = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
@@ -102,7 +103,7 @@ class PageServer:
         answer = await self._ask(Inspect(path))
         row = answer.get("row", {})
         # To read a paused mailbox makes the pause go on.
-        if row.get("mailbox_depth") and (row["state"] != "paused" or self._allows(request)):
+        if self._allows(request) if row.get("state") == "paused" else row.get("mailbox_depth"):
             answer["mailbox_page"] = await self._ask(ReadMailbox(path, _UNREAD_MAX))
         return web.json_response(answer)
 
@@ -156,14 +157,21 @@ class _Guard:
             return False
         if transport not in self._ours:
             client, server = (transport.get_extra_info(name) for name in ("peername", "sockname"))
-            try:  # it takes Linux some milliseconds to write the table
-                table = await asyncio.to_thread(_CONNECTIONS.read_text)
-            except OSError:  # it is not Linux
-                table = ""
-            if owner_of(client[:2], server[:2], table) not in (None, 0, os.getuid()):
+            # It takes Linux some milliseconds to write a table.
+            owner = await asyncio.to_thread(_find_owner, client[:2], server[:2])
+            if owner not in (None, 0, os.getuid()):
                 return False
             self._ours.add(transport)
         return True
+
+
+def _find_owner(client: tuple[str, int], server: tuple[str, int]) -> int | None:
+    for table in _CONNECTIONS:
+        with suppress(OSError):  # it is not Linux, or has no IPv6
+            owner = owner_of(client, server, table.read_text())
+            if owner is not None:
+                return owner
+    return None
 
 
 def _guarded(files: Collection[str]) -> Any:

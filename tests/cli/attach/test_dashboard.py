@@ -36,6 +36,11 @@ async def news_of(address, wanted):
                 return news
 
 
+def names_in(news):
+    """The names of the actors that are new."""
+    return [row[2] for row in news.get("actors", {}).get("added", ())]
+
+
 async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, runtime_dir):
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
     shop = start_holon(executable_and_args=[sys.executable, REPOSITORY / "examples/shop.py"])
@@ -46,8 +51,7 @@ async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, r
     assert shown.endswith(") is shown at")
     status, page = await asyncio.to_thread(get, f"{address}/")
     assert (status, "<title>Holon</title>" in page) == (200, True)
-    news = await news_of(address, lambda news: "actors" in news)
-    assert "mailer" in [row[2] for row in news["actors"]["added"]]
+    await news_of(address, lambda news: "mailer" in names_in(news))
     process.send_signal(signal.SIGTERM)
     assert await asyncio.to_thread(process.wait, 30) == 0
 
@@ -57,8 +61,8 @@ async def test_it_shows_what_blocks_the_event_loop(start_holon, environment, ban
     _, line = await asyncio.to_thread(started, start_holon, "--json")
     address = json.loads(line)["address"]
     bank.hog.tell("x")
-    news = await news_of(address, lambda news: (news["trouble"] or {}).get("kind") == "blocked")
-    assert news["trouble"]["path"] == "/user/hog"
+    news = await news_of(address, lambda news: (news["trouble"] or {}).get("path") == "/user/hog")
+    assert news["trouble"]["kind"] == "blocked"
     assert "conftest.py" in news["trouble"]["stack"][0]
     news = await news_of(address, lambda news: "actors" in news)  # a page that is opened only now
     assert "hog" in [row[2] for row in news["actors"]["added"]]
@@ -77,8 +81,7 @@ async def test_it_goes_on_when_the_system_is_started_again(
     await asyncio.to_thread(first.close)
     await news_of(address, lambda news: (news["trouble"] or {}).get("kind") == "lost")
     run_system("shop")
-    news = await news_of(address, lambda news: "actors" in news)
-    assert "ada" in [row[2] for row in news["actors"]["added"]]
+    await news_of(address, lambda news: "ada" in names_in(news))
 
 
 @pytest.mark.parametrize(

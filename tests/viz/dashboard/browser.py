@@ -32,8 +32,12 @@ def missing() -> str | None:
 
 
 @asynccontextmanager
-async def opened(width: int = 1440, height: int = 900, **context: Any) -> AsyncIterator[Page]:
-    """A page of a new browser. It must have logged no error at the end."""
+async def opened(
+    width: int = 1440, height: int = 900, *, expected: str | None = None, **context: Any
+) -> AsyncIterator[Page]:
+    """A page of a new browser. It must have logged no error at the end, but those that have the
+    text `expected`.
+    """
     from playwright.async_api import async_playwright
 
     async with async_playwright() as playwright:
@@ -50,7 +54,7 @@ async def opened(width: int = 1440, height: int = 900, **context: Any) -> AsyncI
             yield page
         finally:
             await browser.close()
-        assert not errors, errors
+        assert not [each for each in errors if expected is None or expected not in each], errors
 
 
 async def violations(page: Page) -> list[str]:

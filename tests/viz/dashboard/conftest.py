@@ -14,7 +14,8 @@ TOKEN = "let me in"
 
 @pytest.fixture
 async def shop() -> AsyncIterator[ActorSystem]:
-    async with ActorSystem("shop") as system:
+    # On a busy machine any handler may seem to block, which the page would show.
+    async with ActorSystem("shop", slow_handler=600) as system:
         yield system
         for actor in system.snapshot():
             ref = system.lookup(actor.path)

@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator
@@ -16,9 +17,10 @@ import pytest
 from holon_transports import EndpointInUse
 
 from holon_actors import ActorSystem, ConfigError, MissingExtra
-from holon_actors.actors.admin import PauseActor
+from holon_actors.actors.admin import GetActorChanges, PauseActor
 from holon_actors.viz import Dashboard
 from holon_actors.viz.dashboard.server import PAGE
+from holon_actors.viz.dashboard.source import OwnSystem
 from tests.actors.kit import Echo, Scripted
 from tests.support.account import Account, Balance
 from tests.viz.dashboard.conftest import TOKEN
@@ -96,6 +98,16 @@ async def test_unread_messages_are_shown_and_a_pause_goes_on_only_with_the_token
     assert detail["mailbox_page"]["messages"][0]["text"] == "'x'"
 
 
+async def test_the_pause_of_an_actor_without_messages_goes_on_too(
+    shop: ActorSystem, client: aiohttp.ClientSession
+) -> None:
+    shop.spawn(Echo, name="echo")
+    await OwnSystem(shop).ask(PauseActor("/user/echo"))
+    allowed = {"Authorization": f"Bearer {TOKEN}"}
+    async with client.get("/actor?path=/user/echo", headers=allowed) as answer:
+        assert (await answer.json())["mailbox_page"]["paused"]  # to read it renews the pause
+
+
 async def test_orders_are_carried_out_with_a_token_only(
     shop: ActorSystem, client: aiohttp.ClientSession
 ) -> None:
@@ -140,6 +152,52 @@ async def test_a_page_that_is_open_does_not_hold_up_the_end(shop: ActorSystem) -
             await answer.content.read()
 
 
+class Slow(OwnSystem):
+    """Answers requests of one kind only when the test says so."""
+
+    def __init__(self, system: ActorSystem, kind: type) -> None:
+        super().__init__(system)
+        self.kind, self.asked, self.let_go = kind, asyncio.Event(), asyncio.Event()
+
+    async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
+        if isinstance(request, self.kind):
+            self.asked.set()
+            await self.let_go.wait()
+        return await super().ask(request, timeout_s)
+
+
+async def test_a_system_that_does_not_answer_does_not_hold_up_the_end(shop: ActorSystem) -> None:
+    source = Slow(shop, GetActorChanges)
+    async with (
+        Dashboard(source) as dashboard,
+        aiohttp.ClientSession() as session,
+        session.get(f"{dashboard.address}/news"),
+    ):
+        await source.asked.wait()
+        await asyncio.wait_for(dashboard.stop(), 30)
+
+
+async def test_a_stop_during_the_start_leaves_nothing_listening(shop: ActorSystem) -> None:
+    source = Slow(shop, object)
+    dashboard = Dashboard(source)
+    starting = asyncio.create_task(dashboard.start())
+    await source.asked.wait()
+    stopping = asyncio.create_task(dashboard.stop())
+    await asyncio.sleep(0)
+    source.let_go.set()
+    await asyncio.gather(starting, stopping)
+    was_ready = dashboard.ready
+    await dashboard.stop()
+    assert not was_ready
+
+
+async def test_a_start_that_fails_in_any_way_is_not_ready(shop: ActorSystem) -> None:
+    dashboard = Dashboard(shop, port=70_000)
+    with pytest.raises((OverflowError, OSError)):
+        await dashboard.start()
+    assert not dashboard.ready
+
+
 async def test_a_port_that_is_taken_is_an_error(shop: ActorSystem, dashboard: Dashboard) -> None:
     second = Dashboard(shop, port=dashboard.port)
     with pytest.raises(EndpointInUse):
@@ -180,8 +238,15 @@ async def test_a_stuck_actor_is_in_the_news(
     sys.platform != "linux" or os.geteuid() != 0 or shutil.which("curl") is None,
     reason="root can be another user, on Linux and with curl",
 )
-async def test_other_users_of_the_machine_are_refused(dashboard: Dashboard) -> None:
-    command = ["curl", "--silent", "--noproxy", "*", f"{dashboard.address}/control"]
+@pytest.mark.parametrize("host", ["127.0.0.1", "[::ffff:127.0.0.1]"])
+async def test_other_users_of_the_machine_are_refused(dashboard: Dashboard, host: str) -> None:
+    if host.startswith("["):
+        try:
+            socket.create_connection((host[1:-1], dashboard.port)).close()
+        except OSError:
+            pytest.skip("this machine has no IPv6")
+    url = f"http://{host}:{dashboard.port}/control"
+    command = ["curl", "--silent", "--globoff", "--noproxy", "*", "-H", "Host: localhost", url]
 
     def ask_as(user: int) -> str:
         ended = subprocess.run(command, user=user, capture_output=True, text=True, check=True)

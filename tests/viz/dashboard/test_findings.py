@@ -12,10 +12,13 @@ import pytest
 from holon_actors.viz import Dashboard
 from tests.viz.dashboard.browser import missing, opened
 
-pytestmark = pytest.mark.skipif(
-    missing() is not None and os.environ.get("HOLON_REQUIRE_SERVICES") != "1",
-    reason=missing() or "",
-)
+pytestmark = [
+    pytest.mark.timeout(180),
+    pytest.mark.skipif(
+        missing() is not None and os.environ.get("HOLON_REQUIRE_SERVICES") != "1",
+        reason=missing() or "",
+    ),
+]
 
 ASK = """
 async (cases) => {

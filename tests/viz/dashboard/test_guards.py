@@ -53,6 +53,13 @@ def test_the_table_of_connections_tells_whose_a_client_is() -> None:
     assert owner_of(("127.0.0.1", 54322), server, TABLE) is None
 
 
+@pytest.mark.skipif(sys.byteorder == "big", reason="the table is that of another machine")
+def test_a_client_with_a_socket_of_ipv6_is_found_too() -> None:
+    host = "0000000000000000FFFF00000100007F"
+    line = f"   0: {host}:D432 {host}:0D48 01 00000000:00000000 00:00000000 00000000  1002  0 31 1"
+    assert owner_of(("127.0.0.1", 54322), ("127.0.0.1", 3400), TABLE + line) == 1002
+
+
 def test_nobody_may_control_without_a_token() -> None:
     assert not may_control(BearerTokens([]), "")
     assert not may_control(BearerTokens([]), "Bearer ")

@@ -14,6 +14,7 @@ from holon_actors import Actor, ActorSystem, Engine, flow
 from holon_actors.viz import Dashboard
 from tests.actors.kit import Collector, Echo
 from tests.support.account import Account, Balance
+from tests.support.services.server import kept_port
 from tests.viz.dashboard.browser import AXE, missing, opened, violations
 from tests.viz.dashboard.conftest import TOKEN
 from tests.viz.dashboard.pictures import FOLDER, take_pictures
@@ -173,13 +174,25 @@ async def test_control_needs_the_token(shop: ActorSystem, page: Page) -> None:
     assert not ada.is_alive
 
 
+async def test_a_click_is_not_lost_when_news_come_while_the_button_is_down(
+    shop: ActorSystem, page: Page
+) -> None:
+    shop.spawn(Echo, name="ada")
+    await page.hover(".rows >> text=ada")
+    await page.mouse.down()
+    shop.spawn(Echo, name="bob")
+    await page.locator(".tile", has_text="Actors").get_by_text("2", exact=True).wait_for()
+    await page.mouse.up()
+    await sees(page, "/user/ada", "#detail")
+    await sees(page, "bob", ".rows")
+
+
 async def test_the_page_goes_on_with_a_system_that_was_started_again(shop: ActorSystem) -> None:
-    async with Dashboard(shop) as first, opened() as page:
+    port = kept_port(shop)
+    # The browser logs an error for each attempt while nobody listens.
+    async with Dashboard(shop, port=port) as first, opened(expected="net::ERR_") as page:
         await page.goto(first.address)
-        await sees(page, "live")
-        # The browser logs an error for each attempt while nobody listens.
-        await page.evaluate("console.error = () => {}")
-        port = first.port
+        await sees(page, "shop", "h1")
         await first.stop()
         await sees(page, "connection lost")
         async with ActorSystem("shop-2") as system, Dashboard(system, port=port):

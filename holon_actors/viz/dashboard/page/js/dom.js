@@ -31,8 +31,34 @@ function setStyles(element, styles) {
   for (const [name, value] of Object.entries(styles)) element.style.setProperty(name, value);
 }
 
+// A click is lost if its element is replaced while the button is down. So that waits.
+let pressed = null;
+const waiting = new Map(); // the next children, by container
+
+function release() {
+  pressed = null;
+  const due = [...waiting];
+  waiting.clear();
+  for (const [container, children] of due) fill(container, ...children);
+}
+
+document.addEventListener("pointerdown", (event) => {
+  if (event.button === 0) pressed = event;
+});
+for (const name of ["pointerup", "pointercancel", "pointermove"]) {
+  document.addEventListener(name, ({ buttons }) => {
+    const ended = pressed;
+    if (ended && !buttons) setTimeout(() => pressed === ended && release()); // after the click
+  });
+}
+
 // Replaces the content of a container. What had the focus keeps it if it has the same data-key.
 export function fill(container, ...children) {
+  waiting.delete(container);
+  if (pressed && container.contains(pressed.target)) {
+    waiting.set(container, children);
+    return;
+  }
   const active = document.activeElement;
   const key = container.contains(active) ? active.dataset.key : undefined;
   container.replaceChildren(...children.flat().filter((child) => child !== null));

@@ -1,7 +1,7 @@
 // The table of actors. Only the rows in view exist as elements, so any number of actors will do.
 
 import { arranged } from "./actors.js";
-import { h } from "./dom.js";
+import { fill, h } from "./dom.js";
 import { count, duration, plural, rate } from "./words.js";
 
 const ROW = 30; // pixels, as in actors.css
@@ -137,7 +137,7 @@ export class Tree {
       return this.element_of(row, first + index, now, flat);
     });
     this.body.style.setProperty("height", `${this.rows.length * ROW}px`);
-    this.body.replaceChildren(...shown);
+    fill(this.body, shown);
     this.element.setAttribute("aria-rowcount", this.rows.length + 1);
     const active = shown.find((each) => each.getAttribute("aria-selected") === "true");
     if (active) this.element.setAttribute("aria-activedescendant", active.id);
