@@ -12,11 +12,12 @@ requests have to name loopback as their host. Changes need a token, which no oth
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address
 
 from holon_actors.serving.bearer_tokens import BearerTokens
 
-__all__ = ["HEADERS", "may_control", "names_loopback", "owner_of"]
+__all__ = ["HEADERS", "is_of", "may_control", "names_loopback", "owner_of"]
 
 HEADERS = {
     "Cache-Control": "no-store",
@@ -31,6 +32,7 @@ HEADERS = {
     "X-Content-Type-Options": "nosniff",
 }
 
+_READS_MAX = 5
 _LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
 # A socket of IPv6 can connect to an address of IPv4. Its line has "::ffff:" in front of both ends.
 _MAPPED = "0" * 16 + ("FFFF0000" if sys.byteorder == "little" else "0000FFFF")
@@ -42,6 +44,26 @@ def names_loopback(host: str) -> bool:
     if not colon or host.endswith("]"):
         name, port = host, ""
     return name.lower() in _LOOPBACK and (not port or port.isdigit())
+
+
+def is_of(
+    users: Collection[int],
+    client: tuple[str, int],
+    server: tuple[str, int],
+    tables: Callable[[], Iterable[str]],
+) -> bool:
+    """Return whether a connection is of one of `users`, or the machine lists no connections.
+
+    Linux writes a table in parts and may leave out a line meanwhile, so `tables` is asked again.
+    """
+    lists_any = False
+    for _ in range(_READS_MAX):
+        for table in tables():
+            owner = owner_of(client, server, table)
+            if owner is not None:
+                return owner in users
+            lists_any = lists_any or f" {_hexadecimal(server)} " in table
+    return not lists_any
 
 
 def owner_of(client: tuple[str, int], server: tuple[str, int], table: str) -> int | None:

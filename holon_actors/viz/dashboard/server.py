@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -19,7 +19,7 @@ from holon_actors.errors import HolonError
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.viz.dashboard.control import request_of
 from holon_actors.viz.dashboard.feed import Cursor, Feed
-from holon_actors.viz.dashboard.guards import HEADERS, may_control, names_loopback, owner_of
+from holon_actors.viz.dashboard.guards import HEADERS, is_of, may_control, names_loopback
 from holon_actors.viz.dashboard.source import Source
 from holon_actors.viz.dashboard.watcher import Watcher
 
@@ -158,20 +158,17 @@ class _Guard:
         if transport not in self._ours:
             client, server = (transport.get_extra_info(name) for name in ("peername", "sockname"))
             # It takes Linux some milliseconds to write a table.
-            owner = await asyncio.to_thread(_find_owner, client[:2], server[:2])
-            if owner not in (None, 0, os.getuid()):
+            users = 0, os.getuid()
+            if not await asyncio.to_thread(is_of, users, client[:2], server[:2], _connections):
                 return False
             self._ours.add(transport)
         return True
 
 
-def _find_owner(client: tuple[str, int], server: tuple[str, int]) -> int | None:
+def _connections() -> Iterator[str]:
     for table in _CONNECTIONS:
         with suppress(OSError):  # it is not Linux, or has no IPv6
-            owner = owner_of(client, server, table.read_text())
-            if owner is not None:
-                return owner
-    return None
+            yield table.read_text()
 
 
 def _guarded(files: Collection[str]) -> Any:

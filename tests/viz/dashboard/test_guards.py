@@ -19,7 +19,7 @@ from holon_actors.actors.admin import (
 )
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.viz.dashboard.control import request_of
-from holon_actors.viz.dashboard.guards import may_control, names_loopback, owner_of
+from holon_actors.viz.dashboard.guards import is_of, may_control, names_loopback, owner_of
 
 
 @pytest.mark.parametrize(
@@ -58,6 +58,17 @@ def test_a_client_with_a_socket_of_ipv6_is_found_too() -> None:
     host = "0000000000000000FFFF00000100007F"
     line = f"   0: {host}:D432 {host}:0D48 01 00000000:00000000 00:00000000 00000000  1002  0 31 1"
     assert owner_of(("127.0.0.1", 54322), ("127.0.0.1", 3400), TABLE + line) == 1002
+
+
+@pytest.mark.skipif(sys.byteorder == "big", reason="the table is that of another machine")
+def test_a_connection_that_the_table_leaves_out_is_looked_for_again_and_then_refused() -> None:
+    server = ("127.0.0.1", 3400)
+    without = "".join(TABLE.splitlines(keepends=True)[:2])
+    ours, theirs = ("127.0.0.1", 54321), ("127.0.0.2", 54321)
+    assert is_of([1000], ours, server, iter([[without], [TABLE]]).__next__)
+    assert not is_of([1000], theirs, server, iter([[without], [TABLE]]).__next__)
+    assert not is_of([1000], ours, server, lambda: [without])
+    assert is_of([1000], theirs, server, list)  # as on a machine without such tables
 
 
 def test_nobody_may_control_without_a_token() -> None:

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, Engine, flow
+from holon_actors.distributed import Consensus, Coordinator, Worker
+from holon_actors.mesh import MeshNode
 from holon_actors.viz import Dashboard
 from tests.actors.kit import Collector, Echo
 from tests.support.account import Account, Balance
@@ -225,6 +227,30 @@ async def test_axe_finds_nothing(
         await page.wait_for_selector("#detail pre")
         await sees(page, "/user/mailer has been handling str for")
         assert await violations(page) == []
+
+
+async def test_a_mesh_jobs_and_a_raft_group_are_shown_as_they_are(tmp_path: Path) -> None:
+    address = f"ipc://{tmp_path}/c.sock"
+    consensus = Consensus(members=[address], data_dir=tmp_path / "jobs")
+    async with (
+        ActorSystem("town", bind=address) as system,
+        Coordinator(consensus=consensus, system=system) as coordinator,
+        Worker(join=[address], flows=[hostile]),
+        MeshNode("calculator", instance="calculator-1", system=system, flows=[hostile]),
+        Dashboard(system, port=0) as dashboard,
+        opened() as page,
+    ):
+        assert await (await coordinator.submit(hostile, 1, id=HOSTILE)) == 1
+        await page.goto(dashboard.address)
+        for text in (HOSTILE, "done"):
+            await sees(page, text, "#jobs")
+        for text in ("calculator-1", f"flow {HOSTILE}"):
+            await sees(page, text, "#mesh")
+        for text in ("jobs", "leader"):
+            await sees(page, text, "#raft tbody")
+        assert await page.locator("img[src=x]").count() == 0
+        if AXE.exists():  # without it, another test is skipped or fails
+            assert await violations(page) == []
 
 
 async def test_the_pictures_of_the_manual_can_be_taken_anew(tmp_path: Path) -> None:
