@@ -31,7 +31,8 @@ class RedisLock:
     The lock is renewed while the block runs, and free `ttl` seconds after its owner has died.
     `token` is larger than that of every owner before. Send it along to what the lock protects, and
     refuse smaller ones there: an owner that was stopped for longer than `ttl` does not know that it
-    has lost the lock. If that is noticed, the block is cancelled and raises `LockLost`.
+    has lost the lock. An owner that runs knows it by the time that the lock may have run out: the
+    block is cancelled and raises `LockLost`.
     """
 
     def __init__(self, *, url: str, name: str, ttl: float = 10.0) -> None:
@@ -41,46 +42,61 @@ class RedisLock:
         self._ttl_ms = max(1, int(1000 * ttl))
         self._owner = f"{os.getpid()}-{secrets.token_hex(8)}"
         self._holding: asyncio.Task[None] | None = None
-        self._is_lost = False
+        self._user: asyncio.Task[object] | None = None  # in the block, and not told of a loss
         self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
 
     async def __aenter__(self) -> int:
         """Wait for the lock."""
-        take = self._client.register_script(LOCK)
-        lease = self._owner, self._ttl_ms
         await self._turn.acquire()
         try:
-            while not (token := await take(self._keys, lease)):  # noqa: ASYNC110  # nobody tells
-                await asyncio.sleep(LOOK_S)
+            token, asked_at = await self._take()
         except BaseException:
             await self._end_turn()
             raise
-        user = asyncio.current_task()
-        assert user is not None
-        self._is_lost = False
-        self._holding = asyncio.get_running_loop().create_task(self._hold(user))
-        return int(token)
+        self._user = asyncio.current_task()
+        assert self._user is not None
+        self._holding = asyncio.get_running_loop().create_task(self._hold(asked_at))
+        return token
 
-    async def _hold(self, user: asyncio.Task[object]) -> None:
-        renew = self._client.register_script(RENEW)
+    async def _take(self) -> tuple[int, float]:
+        """Return the token, and when it was asked for: the server counts from no earlier time."""
+        take = self._client.register_script(LOCK)
         clock = asyncio.get_running_loop().time
-        ends = clock() + self._ttl_ms / 1000
         while True:
-            await asyncio.sleep(self._ttl_ms / 3000)
-            began = clock()
-            try:
-                async with asyncio.timeout(ends - began):  # the client tries for longer
+            asked_at = clock()
+            if token := await take(self._keys, (self._owner, self._ttl_ms)):
+                if clock() < asked_at + self._ttl_ms / 1000:
+                    return int(token), asked_at
+                _logger.warning("%s is taken again: Redis took longer than ttl", self._keys[0])
+            await asyncio.sleep(LOOK_S)
+
+    async def _hold(self, asked_at: float) -> None:
+        """Renew the lock. A timer tells of its end, as the client may try for longer."""
+        renew = self._client.register_script(RENEW)
+        loop, ttl_s = asyncio.get_running_loop(), self._ttl_ms / 1000
+        end = loop.call_at(asked_at + ttl_s, self._lose)
+        try:
+            while self._user is not None:
+                await asyncio.sleep(asked_at + ttl_s / 3 - loop.time())
+                asked_at = loop.time()
+                try:
                     is_held = await renew(self._keys[:1], [self._owner, self._ttl_ms])
+                except Exception as error:  # noqa: BLE001  # it may be back in time
+                    _logger.warning("a lock could not be renewed: %r", error)
+                    continue
+                end.cancel()
                 if is_held:
-                    ends = began + self._ttl_ms / 1000
-                    continue
-            except Exception as error:  # noqa: BLE001  # it may be back in time
-                _logger.warning("a lock could not be renewed: %r", error)
-                if clock() < ends:
-                    continue
-            self._is_lost = True
+                    end = loop.call_at(asked_at + ttl_s, self._lose)
+                else:
+                    self._lose()
+        finally:
+            end.cancel()
+
+    def _lose(self) -> None:
+        user, self._user = self._user, None
+        if user is not None and self._holding is not None:
+            self._holding.cancel()
             user.cancel()
-            return
 
     async def __aexit__(
         self,
@@ -89,9 +105,10 @@ class RedisLock:
         trace: TracebackType | None,
     ) -> None:
         assert self._holding is not None
+        is_lost, self._user = self._user is None, None
         try:
             await end_tasks(self._holding)
-            if self._is_lost:
+            if is_lost:
                 task = asyncio.current_task()
                 assert task is not None
                 task.uncancel()

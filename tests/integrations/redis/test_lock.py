@@ -1,0 +1,92 @@
+"""When the owner of a lock learns of its loss, on virtual time, with a server that tests play."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Any
+
+import pytest
+from redis.asyncio import Redis
+
+from holon_actors.integrations.redis import LockLost, RedisLock
+from holon_actors.integrations.redis.scripts import LOCK, RENEW
+from tests.support.virtual_time import run_virtual
+
+TTL_S = 9.0
+
+
+class Server:
+    """Has one key. Answers to `LOCK` take `late_s`, and renewals fail from `away_at` on."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.expires_at = 0.0
+        self.late_s: list[float] = []
+        self.away_at = 0.0
+        self.fails_after_s = 0.0
+        self.swallows = False  # the first cancellation of a renewal
+        scripts = {LOCK: self._take, RENEW: self._renew}
+        monkeypatch.setattr(Redis, "register_script", lambda _, text: scripts.get(text, self._free))
+
+    async def _take(self, *_: Any) -> int:
+        self.expires_at = now() + TTL_S
+        await asyncio.sleep(self.late_s.pop() if self.late_s else 0.0)
+        return 1
+
+    async def _renew(self, *_: Any) -> int:
+        if now() < self.away_at:
+            self.expires_at = now() + TTL_S
+            return 1
+        if self.swallows:
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+        await asyncio.sleep(self.fails_after_s)
+        raise ConnectionError
+
+    async def _free(self, *_: Any) -> int:
+        return 1
+
+
+def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def lose_lock(server: Server) -> None:
+    async def work() -> None:
+        async with RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S):
+            try:
+                await asyncio.Event().wait()
+            finally:
+                told_at.append(now())
+
+    told_at = list[float]()
+    with pytest.raises(LockLost):
+        run_virtual(work())
+    assert told_at == [pytest.approx(server.expires_at)]
+
+
+@pytest.mark.parametrize("away_at", [0.0, 20.0])
+@pytest.mark.parametrize("fails_after_s", [0.0, 1.0, 2.9, 5.0, 100.0])
+def test_an_owner_whose_renewals_fail_is_told_when_the_key_expires(
+    away_at: float, fails_after_s: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = Server(monkeypatch)
+    server.away_at, server.fails_after_s = away_at, fails_after_s
+    lose_lock(server)
+
+
+@pytest.mark.parametrize("late_s", [2.0, 8.0, 20.0])
+def test_the_time_of_a_lock_counts_from_the_request_and_not_from_a_late_answer(
+    late_s: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = Server(monkeypatch)
+    server.late_s = [late_s]
+    lose_lock(server)
+
+
+def test_a_client_that_overlooks_a_cancellation_does_not_delay_the_news_of_a_loss(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    server = Server(monkeypatch)
+    server.swallows, server.fails_after_s = True, 100.0
+    lose_lock(server)
