@@ -2,7 +2,17 @@
 
 from __future__ import annotations
 
-__all__ = ["BEGIN_KEY", "FINISH_KEY", "LEAVE", "LOCK", "RENEW", "TAKE", "UNLOCK"]
+__all__ = [
+    "BEGIN_KEY",
+    "FINISH_KEY",
+    "FORGET_KEY",
+    "LEAVE",
+    "LOCK",
+    "RENEW",
+    "RENEW_KEY",
+    "TAKE",
+    "UNLOCK",
+]
 
 # Take a lock for ARGV[2], and return a number that is larger than that of any owner before.
 LOCK = """
@@ -49,7 +59,7 @@ return 0
 """
 
 # Take an idempotency key, or return its record: state, fingerprint and answer. ARGV: fingerprint,
-# hold, whether a lost call is taken over, and how long a lost one is remembered.
+# hold, whether a lost call is taken over, how long a lost one is remembered, and the owner.
 BEGIN_KEY = """
 local state, print, answer, held = unpack(
   redis.call('HMGET', KEYS[1], 'state', 'print', 'answer', 'held'))
@@ -61,14 +71,27 @@ if state then
     return {state, print, answer or ''}
   end
 end
-redis.call('HSET', KEYS[1], 'state', 'running', 'print', ARGV[1], 'held', now + ARGV[2])
+redis.call('HSET', KEYS[1], 'state', 'running', 'print', ARGV[1], 'held', now + ARGV[2],
+  'owner', ARGV[5])
 redis.call('PEXPIRE', KEYS[1], ARGV[4])
 return false
 """
-FINISH_KEY = """
-if redis.call('EXISTS', KEYS[1]) == 1 then
-  redis.call('HSET', KEYS[1], 'state', 'done', 'answer', ARGV[1])
-  redis.call('PEXPIRE', KEYS[1], ARGV[2])
-end
-return 0
+
+# The steps of owner ARGV[1]. They do nothing once the call is done, or another one has the key.
+_IF_OWNER = """
+local state, owner = unpack(redis.call('HMGET', KEYS[1], 'state', 'owner'))
+if state ~= 'running' or owner ~= ARGV[1] then return 0 end
+"""
+# Hold the key for ARGV[2] more.
+RENEW_KEY = f"""{_IF_OWNER}
+local clock = redis.call('TIME')
+return redis.call('HSET', KEYS[1], 'held', clock[1] * 1000 + clock[2] / 1000 + ARGV[2])
+"""
+# Keep the answer ARGV[2] for ARGV[3].
+FINISH_KEY = f"""{_IF_OWNER}
+redis.call('HSET', KEYS[1], 'state', 'done', 'answer', ARGV[2])
+return redis.call('PEXPIRE', KEYS[1], ARGV[3])
+"""
+FORGET_KEY = f"""{_IF_OWNER}
+return redis.call('DEL', KEYS[1])
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import os
 import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -15,7 +16,9 @@ from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.scripts import (
     BEGIN_KEY,
     FINISH_KEY,
+    FORGET_KEY,
     RENEW,
+    RENEW_KEY,
     TAKE,
     UNLOCK,
 )
@@ -42,11 +45,14 @@ class RedisStore(ClosedByBlock):
         client = connect(url, "RedisStore")
         self._client = client
         self._prefix = prefix
+        self._id = secrets.token_hex(8)
         self._renew = client.register_script(RENEW)
         self._unlock = client.register_script(UNLOCK)
         self._take = client.register_script(TAKE)
         self._begin = client.register_script(BEGIN_KEY)
+        self._renew_key = client.register_script(RENEW_KEY)
         self._finish = client.register_script(FINISH_KEY)
+        self._forget = client.register_script(FORGET_KEY)
 
     async def close(self) -> None:
         """Close the connections."""
@@ -100,29 +106,29 @@ class RedisStore(ClosedByBlock):
     def _key(self, key: str) -> str:
         return f"{self._prefix}:call:{key}"
 
+    def _owner(self) -> str:
+        return f"{os.getpid()}-{self._id}"  # a process that was forked is another server
+
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """Take a key, or return its record."""
         arguments: list[Any] = [fingerprint, 1000 * hold, int(again), int(1000 * LOST_S)]
-        found = await self._begin([self._key(key)], arguments)
+        found = await self._begin([self._key(key)], [*arguments, self._owner()])
         if found is None:
             return None
         state, kept, answer = found
         return Record(kept.decode(), state.decode(), bytes(answer))
 
     async def renew(self, key: str, hold: float) -> None:
-        """Hold a key for longer."""
-        seconds, micros = await self._client.time()
-        held = 1000 * seconds + micros / 1000 + 1000 * hold
-        if await self._client.exists(self._key(key)):
-            await self._client.hset(self._key(key), "held", str(held))
+        """Hold a key for longer, unless another server has taken it over."""
+        await self._renew_key([self._key(key)], [self._owner(), 1000 * hold])
 
     async def finish(self, key: str, answer: bytes, keep: float) -> None:
-        """Store an answer."""
-        await self._finish([self._key(key)], [answer, int(1000 * keep)])
+        """Store an answer, unless another server has taken the key over."""
+        await self._finish([self._key(key)], [self._owner(), answer, int(1000 * keep)])
 
     async def forget(self, key: str) -> None:
-        """Free a key."""
-        await self._client.delete(self._key(key))
+        """Free a key, unless another server has taken it over."""
+        await self._forget([self._key(key)], [self._owner()])
 
 
 def _in_order(value: Any) -> Any:

@@ -24,6 +24,7 @@ from holon_actors.integrations.redis import (
     RedisStore,
 )
 from holon_actors.integrations.redis.scripts import RENEW
+from holon_actors.serving import Record
 from tests.support.waiting import until
 
 ran: Counter[Any] = Counter()
@@ -148,6 +149,40 @@ async def test_rule_39_a_key_is_taken_once_and_its_record_is_kept(stores: list[R
     assert found is not None
     assert found.state == "lost"
     assert await other.begin("lost", "print", 10.0, again=True) is None
+
+
+@pytest.mark.parametrize("step", ["renew", "release", "finish", "forget"])
+async def test_rule_39_a_server_that_has_lost_a_key_leaves_the_hold_of_the_next_one_alone(
+    stores: list[RedisStore], step: str
+) -> None:
+    lost, other = stores
+    assert await lost.begin("k", "print", 0.0, again=True) is None
+    hold, state = (0.0, "lost") if step == "renew" else (3600.0, "running")
+    assert await other.begin("k", "print", hold, again=True) is None
+    if step == "finish":
+        await lost.finish("k", b"late", 3600.0)
+    elif step == "forget":
+        await lost.forget("k")
+    else:
+        await lost.renew("k", 3600.0 - hold)
+    assert await lost.begin("k", "print", 0.0, again=False) == Record("print", state)
+    await other.finish("k", b"answer", 3600.0)
+    await lost.finish("k", b"late", 3600.0)
+    assert await lost.begin("k", "print", 0.0, again=True) == Record("print", "done", b"answer")
+
+
+async def test_rule_39_the_owner_of_a_key_renews_releases_and_frees_it(
+    stores: list[RedisStore], client: Redis, request: pytest.FixtureRequest
+) -> None:
+    owner, other = stores
+    assert await owner.begin("k", "print", 0.0, again=False) is None
+    await owner.renew("k", 3600.0)  # late, but nobody has taken it over
+    assert await other.begin("k", "print", 0.0, again=True) == Record("print", "running")
+    await owner.renew("k", 0.0)
+    assert await other.begin("k", "print", 0.0, again=False) == Record("print", "lost")
+    await owner.forget("k")
+    await owner.renew("k", 3600.0)
+    assert not await client.keys(f"{request.node.name}:*")
 
 
 class Listener(Actor):
