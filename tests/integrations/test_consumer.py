@@ -6,11 +6,14 @@ import asyncio
 
 import pytest
 
+from holon_actors import flow
 from holon_actors.actors import Backoff, OneForOne
 from holon_actors.integrations.consuming import consumer as consumers
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.settling import WRITE_ATTEMPTS
 from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, double
+from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
 
 
@@ -35,6 +38,21 @@ class Calls:
                 self.ended.append(name)
 
             monkeypatch.setattr(ScriptedSource, name, call)
+
+
+async def test_rule_31_a_consumer_without_progress_is_noticed_and_begins_anew(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(consumers, "LOOK_S", 0.01)
+    monkeypatch.setattr(consumers, "STUCK_S", 0.05)
+    broker = Broker(b"1")
+    broker.hangs = True
+    async with ScriptedConsumer(broker, double):
+        await until(lambda: broker.sessions >= 2)
+        monkeypatch.setattr(consumers, "STUCK_S", 3600.0)  # a busy machine is not stuck
+        broker.hangs = False
+        await until(lambda: broker.settled)
+    assert "no progress for 0.05 s" in caplog.text
 
 
 async def test_rule_31_a_consumer_that_was_stuck_begins_anew_once_and_goes_on(
@@ -124,3 +142,46 @@ async def test_a_stop_in_the_pause_before_a_restart_closes_the_source(
         broker.new = [None]  # type: ignore[list-item]  # an error of the source's
         await until(lambda: "AttributeError" in caplog.text)
     assert "close" in calls.ended
+
+
+@pytest.mark.parametrize("is_stuck", [False, True])
+async def test_a_session_that_has_failed_is_closed_once_and_before_the_pause(
+    is_stuck: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restart_after(3600.0, monkeypatch)
+    monkeypatch.setattr(consumers, "LOOK_S", 0.001)
+    calls, broker = Calls(monkeypatch), Broker()
+    async with ScriptedConsumer(broker, double):
+        if is_stuck:
+            monkeypatch.setattr(Session, "is_stuck", lambda *_: True)
+        else:
+            broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: "close" in calls.ended)
+    assert calls.begun == ["open", "close"]
+
+
+@pytest.mark.parametrize("failures", [1, WRITE_ATTEMPTS], ids=["in the drain", "before it"])
+def test_a_drain_does_not_wait_for_a_writer_that_has_died(
+    failures: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restart_after(3600.0, monkeypatch)
+    refused = list[None]()
+
+    async def refuse(*_: object) -> None:
+        refused.append(None)
+        raise PermissionError("no writes")
+
+    @flow
+    async def same(x: int) -> int:
+        return x
+
+    async def main() -> None:
+        clock = asyncio.get_running_loop().time
+        async with ScriptedConsumer(Broker(b"1"), same) as consumer:
+            await until(lambda: len(refused) >= failures)
+            began = clock()
+            await consumer.drain(60.0)
+            assert clock() - began < 10.0
+
+    monkeypatch.setattr(ScriptedSource, "settle", refuse)
+    run_virtual(main())

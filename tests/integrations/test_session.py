@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from holon_actors import ConfigError, flow
-from holon_actors.integrations.consuming import consumer as consumers
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
@@ -43,6 +42,7 @@ class ScriptedSource:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self.lag: int | None = None
+        self.last_answer: float | None = None
         broker.sessions += 1
 
     async def open(self, session: Session) -> None:
@@ -222,21 +222,6 @@ async def test_what_no_later_attempt_can_mend_is_told_to_who_starts_the_consumer
         async with ScriptedConsumer(broker, double):
             pass
     assert broker.sessions == 1
-
-
-async def test_rule_31_a_consumer_without_progress_is_noticed_and_begins_anew(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(consumers, "LOOK_S", 0.01)
-    monkeypatch.setattr(consumers, "STUCK_S", 0.05)
-    broker = Broker(b"1")
-    broker.hangs = True
-    async with ScriptedConsumer(broker, double):
-        await until(lambda: broker.sessions >= 2)
-        monkeypatch.setattr(consumers, "STUCK_S", 3600.0)  # a busy machine is not stuck
-        broker.hangs = False
-        await until(lambda: broker.settled)
-    assert "no progress for 0.05 s" in caplog.text
 
 
 async def test_a_session_that_fails_is_started_again() -> None:

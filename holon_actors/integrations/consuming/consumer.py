@@ -48,6 +48,7 @@ class Consumer(FlowServing):
         self._keeper: ActorRef[Any] | None = None
         self._opened: asyncio.Future[None] | None = None  # what `start` waits for
         self._has_drained = False
+        self._silent_since = 0.0  # the start, or the last answer to an earlier session
         self.counts = {"done": 0, "failed": 0, "dead": 0}
 
     def _make_source(self) -> Source:
@@ -76,6 +77,7 @@ class Consumer(FlowServing):
                 timeout=self._settings.timeout,
             )
         )
+        self._silent_since = loop.time()
         opened = self._opened = loop.create_future()
         child = Child(SessionActor, self, opened, shutdown=CLOSE_S)
         self._keeper = self._engine.system.spawn(Supervisor, [child], _RESTARTS)
@@ -88,11 +90,16 @@ class Consumer(FlowServing):
 
     def _read_metrics(self, readings: Readings) -> None:
         if self._session is not None:
-            now = self._engine.system.loop.time()
-            read_consumer(self._session, self.counts, now, readings)
+            silent_s = self._engine.system.loop.time() - self._last_answer()
+            read_consumer(self._session, self.counts, silent_s, readings)
+
+    def _last_answer(self) -> float:
+        answered = None if self._session is None else self._session.source.last_answer
+        return self._silent_since if answered is None else max(answered, self._silent_since)
 
     def _new_session(self) -> Session:
         assert self._server is not None
+        self._silent_since = self._last_answer()
         self._session = Session(
             self._make_source(),
             self._server,
@@ -173,29 +180,42 @@ class SessionActor(Actor):
         if not self._opened.done():
             self._opened.set_result(None)
 
-    def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+    async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Fail if the session has failed, or makes no progress."""
         match message:
             case _Ended(task) if task is self._task:
-                self._on_end(task)
+                await self._on_end(task)
             case _Look() if self._consumer.ready and self._session.is_stuck(STUCK_S):
-                raise ConsumerStuck(f"{self._session.source.name}: no progress for {STUCK_S:g} s")
+                name = self._session.source.name
+                await self._fail(ConsumerStuck(f"{name}: no progress for {STUCK_S:g} s"))
             case _Ended() | _Look():  # the mailbox outlives a restart, and so an earlier session
                 pass
             case _:
                 self.unhandled(message)
 
-    def _on_end(self, task: asyncio.Task[None]) -> None:
+    async def _on_end(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
         if error is None:
             return  # it was drained
         if not self._opened.done():
             self._opened.set_exception(error)  # for who has started the consumer
             return
+        await self._fail(error)
+
+    async def _fail(self, error: BaseException) -> None:
+        """End the session first. `stopped` comes only after the pause before the restart, and an
+        open session keeps its partitions and entries from other members. A drain may still use it.
+        """
+        try:
+            if not self._consumer._is_leaving:
+                await self.stopped()
+        except Exception as closing:  # noqa: BLE001  # the first error is the reason
+            error.add_note(f"The session could not be closed: {closing!r}")
         raise error
 
     async def stopped(self) -> None:
         """End the session."""
-        if self._task is not None:
-            await end_tasks(self._task)
+        task, self._task = self._task, None
+        if task is not None:
+            await end_tasks(task)
             await self._session.close()

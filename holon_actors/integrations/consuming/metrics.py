@@ -32,7 +32,7 @@ METRICS = (MESSAGES, UNDER_WAY, LAG, SILENT)
 
 
 def read_consumer(
-    session: Session, counts: Mapping[str, int], now: float, readings: Readings
+    session: Session, counts: Mapping[str, int], silent_s: float, readings: Readings
 ) -> None:
     """Add what a consumer does."""
     source = session.source
@@ -41,4 +41,4 @@ def read_consumer(
     readings.add(UNDER_WAY, session.intake.under_way, source.name)
     if source.lag is not None:
         readings.add(LAG, source.lag, source.name)
-    readings.add(SILENT, now - session.last_turn, source.name)
+    readings.add(SILENT, silent_s, source.name)

@@ -365,7 +365,7 @@ class Session:
             return [each for each in (*self._running, *self._outbox) if _is_of(each, sources)]
 
         ends = self._clock() + timeout
-        while left() and (rest_s := ends - self._clock()) > 0:
+        while left() and not self._outbox.has_ended and (rest_s := ends - self._clock()) > 0:
             await self.wait_for_change(rest_s)
         given_up = [message for message in tuple(self._running) if _is_of(message, sources)]
         for message in given_up:

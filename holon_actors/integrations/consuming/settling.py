@@ -31,7 +31,7 @@ def away_s(rng: UniformSource) -> float:
 class Outbox:
     """Messages that are done, until the source has settled them: many at once if it is slow.
 
-    `settled` is called whenever some have been.
+    `settled` is called whenever some have been, and when no more will be.
     """
 
     def __init__(
@@ -48,6 +48,7 @@ class Outbox:
         self._done: list[Settled] = []
         self._writing: list[Settled] = []
         self._has_done = asyncio.Event()
+        self.has_ended = False  # nothing is settled any more
 
     def put(self, settled: Settled) -> None:
         """Add a message."""
@@ -62,14 +63,18 @@ class Outbox:
 
     async def run(self) -> None:
         """Settle what is done, until this is cancelled. Raises errors of the source that stay."""
-        while True:
-            await self._has_done.wait()
-            self._has_done.clear()
-            self._writing, self._done = self._done, []
-            await self._settle(self._writing)
-            for settled in self._writing:
-                self._counts["done" if settled.reason is None else "dead"] += 1
-            self._writing = []
+        try:
+            while True:
+                await self._has_done.wait()
+                self._has_done.clear()
+                self._writing, self._done = self._done, []
+                await self._settle(self._writing)
+                for settled in self._writing:
+                    self._counts["done" if settled.reason is None else "dead"] += 1
+                self._writing = []
+                self._settled()
+        finally:
+            self.has_ended = True
             self._settled()
 
     async def _settle(self, done: list[Settled]) -> None:
@@ -82,7 +87,7 @@ class Outbox:
                 log_away(self._source, error)
             except Exception as error:
                 left -= 1
+                _logger.warning("%s: results were not written: %r", self._source.name, error)
                 if not left:
                     raise
-                _logger.warning("%s: results were not written: %r", self._source.name, error)
             await asyncio.sleep(away_s(self._rng))

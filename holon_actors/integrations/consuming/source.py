@@ -22,6 +22,7 @@ class Source(Protocol):
     name: str  # of the topic or stream, for logs
     away: tuple[type[Exception], ...]
     lag: int | None  # messages that nobody has worked on yet, as far as is known
+    last_answer: float | None  # of the broker, by the loop's clock; a poll may end without one
 
     async def open(self, session: Session) -> None:
         """Connect. Raises `ConfigError` for what no later attempt can mend."""

@@ -153,6 +153,14 @@ class Clients:
             raise errors.GroupCoordinatorNotAvailableError(f"no offsets of {self._group!r}")
         return found
 
+    async def is_answered(self, topic: str) -> bool:
+        """Ask about a topic, only to learn whether a broker answers."""
+        try:
+            await self.admin.describe_topics([topic])
+        except Exception:  # noqa: BLE001  # aiokafka raises errors of many kinds
+            return False
+        return True
+
     async def stop(self) -> None:
         """Disconnect all, also if this is cancelled."""
         async with AsyncExitStack() as steps:  # the consumer first: its listener uses the others

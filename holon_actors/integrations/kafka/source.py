@@ -49,6 +49,7 @@ class KafkaSource:
         self.name = f"topic {topics.source}"
         self.away = away_errors()
         self.lag: int | None = None
+        self.last_answer: float | None = None  # no poll tells: it takes what was fetched before
         self._topics = topics
         self._settings = settings
         self._is_exact = is_exact  # results and offsets are committed together
@@ -76,6 +77,7 @@ class KafkaSource:
         await self.close()  # what an attempt that has failed has left
         await self._clients.start()
         await self._topics.prepare(self._clients.admin, self._settings["bootstrap_servers"])
+        self._note_answer()
         self._is_closed = False
         listener = listener_of(self.revoked, self.assigned)
         await self._clients.join([self._topics.source, self._topics.retry], listener)
@@ -95,6 +97,9 @@ class KafkaSource:
             steps.push_async_callback(end_tasks, *self._commits)
             if self._commits:
                 await asyncio.wait(self._commits, timeout=LAST_COMMIT_S)
+
+    def _note_answer(self) -> None:
+        self.last_answer = asyncio.get_running_loop().time()
 
     # --- partitions ---
 
@@ -260,6 +265,8 @@ class KafkaSource:
             begun = {each: await consumer.position(each) for each in partitions}
         except IllegalStateError:  # some have just gone to another member
             return
+        if partitions or await self._clients.is_answered(self._topics.source):
+            self._note_answer()
         lag = sum(max(0, ends[each] - begun[each]) for each in partitions)
         for each, state in self._partitions.items():
             lag += len(state.buffer) + session.intake.count(each)
@@ -357,6 +364,7 @@ class KafkaSource:
         except (CommitFailedError, IllegalStateError) as error:  # they are another member's by now
             _logger.warning("%s: offsets were not committed: %r", self.name, error)
             return False
+        self._note_answer()
         for partition, change in changes.items():
             states[partition].progress.committed(*change)
         return True
@@ -379,4 +387,5 @@ class KafkaSource:
             if self._partitions.get(state.name) is state:  # else it has gone meanwhile
                 await self.assigned({state.name}, is_ours=True)
             return
+        self._note_answer()
         state.progress.committed(offset, metadata)

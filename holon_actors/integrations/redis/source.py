@@ -50,6 +50,7 @@ class RedisSource:
         self.name = f"stream {stream}"
         self.away = error_kinds()
         self.lag: int | None = None
+        self.last_answer: float | None = None
         self._client = client
         self._stream = stream
         self._reader = GroupReader(client, (stream, retry_stream(stream, group)), group, consumer)
@@ -81,6 +82,7 @@ class RedisSource:
                 raise ConnectionError(str(error)) from error
             raise ConfigError(f"{self.name}: {error}") from error
         self._own = await self._reader.read_own()
+        self._note_answer()
         if self._keeping is None:
             self._keeping = asyncio.get_running_loop().create_task(self._keep())
 
@@ -89,13 +91,14 @@ class RedisSource:
         from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
 
         room = self._held_max - len(self._held) if session.has_room else 0
-        if room <= 0:
-            await session.wait_for_change(WAIT_MS / 1000)
-            return []
         try:
+            if room <= 0:
+                await session.wait_for_change(WAIT_MS / 1000)
+                await self._measure_lag()  # also shows whether the server answers
+                return []
             found = self._own[:room] or await self._read(room)
         except ResponseError as error:
-            if "NOGROUP" not in str(error):
+            if "NOGROUP" not in str(error) and "no such key" not in str(error):
                 raise
             await self._reader.create_groups()  # it has gone with the data
             return []
@@ -109,13 +112,22 @@ class RedisSource:
             messages.append(message)
         return messages
 
-    async def _read(self, room: int) -> list[Entry]:
+    def _note_answer(self) -> None:
+        self.last_answer = asyncio.get_running_loop().time()
+
+    async def _measure_lag(self) -> None:
         now = asyncio.get_running_loop().time()
         if now >= self._lag_at:
             self.lag = await self._reader.lag()
             self._lag_at = now + LAG_S
+            self._note_answer()
+
+    async def _read(self, room: int) -> list[Entry]:
+        await self._measure_lag()
+        now = asyncio.get_running_loop().time()
         if now >= self._claim_at:
             found = await self._reader.claim(room, int(1000 * self._min_idle_s))
+            self._note_answer()
             if len(found) < room:
                 self._claim_at = now + self._min_idle_s / 2
             # After an outage, what this consumer works on may seem to be forgotten.
@@ -123,7 +135,9 @@ class RedisSource:
             if found := [each for each in found if (each.stream, each.id) not in held]:
                 return found
         wait_s = min(WAIT_MS / 1000, max(0.001, self._claim_at - now))
-        return await self._reader.read_new(room, max(1, int(1000 * wait_s)))
+        found = await self._reader.read_new(room, max(1, int(1000 * wait_s)))
+        self._note_answer()
+        return found
 
     async def _keep(self) -> None:
         while True:
