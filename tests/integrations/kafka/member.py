@@ -1,12 +1,13 @@
 """A member of a group in a process of its own, to be killed.
 
-Its flow doubles numbers, and 666 ends the process.
+Its flow doubles numbers. 666 ends the process, and the first 777 stops it until SIGCONT.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import sys
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator
@@ -19,11 +20,13 @@ from holon_actors.integrations.kafka import KafkaRunner
 if TYPE_CHECKING:
     from tests.integrations.kafka.conftest import Topics
 
-__all__ = ["KILLED", "member"]
+__all__ = ["KILLED", "STOPS", "member"]
 
 KILLED = 66
+STOPS = 777
 # Others notice within seconds that it was killed.
 CLIENT = {"session_timeout_ms": 1500, "heartbeat_interval_ms": 300}
+_stops_left = {STOPS}
 
 
 @flow(isolation="inline")
@@ -31,6 +34,10 @@ def double(x: int) -> int:
     """Double a number."""
     if x == 666:
         os._exit(KILLED)
+    if x in _stops_left:
+        _stops_left.clear()
+        os.setpgid(0, 0)  # a group with a stopped process gets SIGHUP when its shell ends
+        signal.raise_signal(signal.SIGSTOP)
     if x < 0:
         raise ValueError("a negative number")
     return 2 * x

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import json
+import signal
 import ssl
 from collections import Counter
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 from aiokafka import AIOKafkaProducer
 
 from holon_actors import ConfigError, Engine, flow
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.kafka import KafkaRunner
+from holon_actors.integrations.kafka import source as sources
 from holon_actors.integrations.kafka.clients import checked_settings
 from holon_actors.viz import TraceRecorder
 from tests.integrations.kafka.conftest import Topics, own_broker
-from tests.integrations.kafka.member import KILLED, member
+from tests.integrations.kafka.member import KILLED, STOPS, member
+from tests.integrations.outages import silent_s, wait_out_outage
 from tests.mesh.processes import started
 from tests.support.waiting import until
 
@@ -223,19 +228,69 @@ async def test_rule_37_a_record_that_ends_each_process_that_has_it_becomes_a_let
     }
 
 
-async def test_a_broker_that_is_away_at_the_start_is_waited_for(tmp_path: Path) -> None:
+async def test_rule_36_a_member_that_wakes_up_after_its_partition_has_gone_writes_nothing(
+    topics: Topics, capfd: pytest.CaptureFixture[str]
+) -> None:
+    name, output, letters = [await topics.new(partitions=1) for _ in range(3)]
+    await topics.fill(name, b"%d" % STOPS)
+    async with member(topics, name, output, letters, "exactly-once") as zombie:
+        status = psutil.Process(zombie.pid).status
+        await until(lambda: status() == psutil.STATUS_STOPPED, within_s=120.0)
+        async with runner(topics, name, output=output, guarantee="exactly-once"):
+            await topics.until_committed(name, f"{name}-group", 1)
+        zombie.send_signal(signal.SIGCONT)  # its flow returns, and it has a result to commit
+        await topics.fill(name, b"1")
+        await topics.until_committed(name, f"{name}-group", 2)  # it is a member again
+    assert [int(record.value) for record in await topics.read(output)] == [2 * STOPS, 2]
+    assert "partition 0 begins anew" in capfd.readouterr().err
+
+
+async def test_a_member_without_partitions_shows_that_its_broker_answers(
+    topics: Topics, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def take_none(*_: object) -> None:
+        pass
+
+    def has_heard_again() -> bool:
+        seen.append(silent_s(found))
+        return sum(later < earlier for earlier, later in pairwise(seen)) > 2
+
+    seen = list[float]()
+    monkeypatch.setattr(sources, "LAG_S", 0.0)
+    monkeypatch.setattr(sources.KafkaSource, "assigned", take_none)
+    async with runner(topics, await topics.new()) as found:
+        await until(has_heard_again, within_s=60.0)
+
+
+async def test_a_broker_that_is_away_at_the_start_or_for_a_minute_is_waited_for(
+    tmp_path: Path,
+) -> None:
+    """The minute is a moment, except in `make soak`."""
+    gate = asyncio.Event()
+
+    @flow
+    async def wait(x: int) -> int:
+        ran[x] += 1
+        await gate.wait()
+        return x
+
     with own_broker(tmp_path) as broker:
         topics = Topics(broker.address)
-        async with runner(topics, "late") as found:
+        async with runner(topics, "late", flow=wait, output="out") as found:
             assert found.ready
             broker.start()
-            await topics.make("late")
-            await topics.fill("late", b"1")
-            await until(lambda: found.counts["done"] == 1, within_s=60.0)
+            await topics.make("out", "late")
+            await topics.fill("late", *(b"%d" % number for number in range(30)))
+            await until(lambda: ran, within_s=60.0)
             broker.kill()
+            gate.set()
+            await wait_out_outage(found)
+            assert found.ready
             broker.start()
-            await topics.fill("late", b"2")
-            await until(lambda: found.counts["done"] == 2, within_s=60.0)
+            await topics.fill("late", b"30")
+            await until(lambda: len(ran) == 31, within_s=120.0)
+            await topics.until_committed("late", "late-group", 31)
+        assert {int(record.value) for record in await topics.read("out")} == {*range(31)}
 
 
 async def test_a_login_that_the_broker_refuses_is_named(tmp_path: Path) -> None:
