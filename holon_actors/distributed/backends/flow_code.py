@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pickle
+import pickletools
 import sys
 from contextlib import suppress
 from dataclasses import dataclass
 from importlib import import_module
+from importlib.util import decode_source
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -51,34 +53,36 @@ class FlowCode:
         ]
         modules = [name for name in _VALUES if name in sys.modules]
         try:
-            code = code_dumps(with_places((messages, made)))
-            return cls(pack([modules, _flow_files_in(code), code]))
+            code = code_dumps((messages, made))
+            places = pickle.dumps(with_places(None))
+            return cls(pack([modules, _flow_files_in(code), places, code]))
         except Exception as error:  # code of users may run while it is pickled
             reason = f"{type(error).__name__}: {error}"
             raise UnpicklableFlow(made.meta.name, type(made).__name__, reason) from error
 
 
 def _flow_files_in(code: bytes) -> list[list[str]]:
-    """Return name, path and source of the flow files that pickled code names.
-
-    It names all that this process has loaded, so one that has been deleted since is left out.
+    """Return name, path and source of the flow files that pickled code names. A file that has been
+    deleted since it was loaded is left out.
     """
+    texts = {value for _, value, _ in pickletools.genops(code) if isinstance(value, str)}
     found = []
     for name, place in PLACES.items():
-        if place.is_flow_file and name.encode() in code:
+        if place.is_flow_file and name in texts and name in sys.modules:
             with suppress(FileNotFoundError):
-                found.append([name, place.path, Path(place.path).read_text("utf-8")])
+                found.append([name, place.path, decode_source(Path(place.path).read_bytes())])
     return found
 
 
 def load_flow(packed: Packed) -> Flow[Any, Any]:
     """Return the flow. Raises any error of importing its modules."""
-    modules, files, code = unpack(packed)
+    modules, files, places, code = unpack(packed)
     for module in modules:
         import_module(module)
     for file in files:
         _load_file(*file)
     # It comes from the program with the coordinator, which may run anything here.
+    pickle.loads(places)  # noqa: S301  # makes the modules of flow files importable
     messages, loaded = pickle.loads(code)  # noqa: S301
     for name, cls in messages:
         register_message(cls, name=name)
