@@ -6,6 +6,7 @@ the call renews the lease. A record of a running call without this entry is that
 
 from __future__ import annotations
 
+from typing import NamedTuple
 from urllib.parse import quote
 
 from holon_actors.distributed.consensus.machines import KeyValueStore
@@ -22,6 +23,14 @@ from holon_actors.serving import Record
 __all__ = ["RaftStore"]
 
 
+class _Hold(NamedTuple):
+    """The key of a call that runs here."""
+
+    lease: int
+    fingerprint: str
+    revision: int  # of the record; it has another one once another server has taken the key
+
+
 class RaftStore:
     """An `IdempotencyStore` that survives the loss of servers, and of a minority of the group.
 
@@ -32,7 +41,7 @@ class RaftStore:
     def __init__(self, store: KeyValueStore, *, prefix: str = "idempotency/") -> None:
         self._store = store
         self._prefix = prefix
-        self._leases: dict[str, int] = {}  # of the calls that run here, by key
+        self._holds: dict[str, _Hold] = {}  # by key
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """See `IdempotencyStore`."""
@@ -42,8 +51,9 @@ class RaftStore:
         revision = 0  # of the record that may be replaced
         while True:
             conditions = [CompareRevision(record, revision), CompareRevision(held, 0)]
-            if (await self._store.transaction(conditions, taking)).done:
-                self._leases[key] = lease
+            taken = await self._store.transaction(conditions, taking)
+            if taken.done:
+                self._holds[key] = _Hold(lease, fingerprint, taken.revision)
                 return None
             page = await self._store.page(record.removesuffix("record"))
             items = {item.key: item for item in page.items}
@@ -62,29 +72,32 @@ class RaftStore:
     async def renew(self, key: str, hold: float) -> None:
         """See `IdempotencyStore`. `hold` is that of `begin`, or 0 to give up the key."""
         if hold > 0:
-            await self._store.propose(KeepLease(self._leases[key]))
+            await self._store.propose(KeepLease(self._holds[key].lease))
         else:
             await self._release(key)
 
     async def finish(self, key: str, answer: bytes, keep: float) -> None:
-        """See `IdempotencyStore`."""
+        """See `IdempotencyStore`. Does nothing if another server has taken the key."""
         record, _ = self._names(key)
-        item = await self._store.item(record)
-        if item is not None:
-            fingerprint = item.value[0]
+        hold = self._holds.get(key)
+        if hold is not None:
             lease = await self._store.propose(GrantLease(keep))
-            await self._store.put(record, [fingerprint, "done", answer], lease=lease)
+            done = Put(record, [hold.fingerprint, "done", answer], lease)
+            await self._store.transaction([CompareRevision(record, hold.revision)], [done])
         await self._release(key)
 
     async def forget(self, key: str) -> None:
-        """See `IdempotencyStore`."""
-        await self._store.transaction([], [Delete(name) for name in self._names(key)])
+        """See `IdempotencyStore`. Does nothing if another server has taken the key."""
+        record, held = self._names(key)
+        hold = self._holds.get(key)
+        ours = CompareRevision(held, 0) if hold is None else CompareRevision(record, hold.revision)
+        await self._store.transaction([ours], [Delete(record), Delete(held)])
         await self._release(key)
 
     async def _release(self, key: str) -> None:
-        lease = self._leases.pop(key, None)
-        if lease is not None:
-            await self._store.propose(RevokeLease(lease))
+        hold = self._holds.pop(key, None)
+        if hold is not None:
+            await self._store.propose(RevokeLease(hold.lease))
 
     def _names(self, key: str) -> tuple[str, str]:
         """Return the names of the record, and of the entry that has the lease."""

@@ -56,6 +56,27 @@ def test_the_key_of_a_lost_server_is_taken_over_only_if_it_may_run_again(
     in_simulation(scenario)
 
 
+def test_a_server_that_has_lost_a_key_leaves_the_hold_of_the_next_one_alone(
+    in_simulation: Run,
+) -> None:
+    async def scenario(kv: KeyValueStore, _: Any) -> None:
+        late, other = RaftStore(kv), RaftStore(kv)
+        for key in ("finished", "forgotten", "not taken over"):
+            await late.begin(key, "f", 10.0, again=False)
+        await asyncio.sleep(11.0)
+        for key in ("finished", "forgotten"):
+            assert await other.begin(key, "f", 10.0, again=True) is None
+        await late.finish("finished", b"late", 60.0)
+        await late.forget("forgotten")
+        await late.finish("not taken over", b"late", 60.0)
+        for key in ("finished", "forgotten"):
+            assert await late.begin(key, "f", 10.0, again=True) == Record("f", "running")
+        done = Record("f", "done", b"late")
+        assert await other.begin("not taken over", "f", 10.0, again=True) == done
+
+    in_simulation(scenario)
+
+
 def test_keys_that_are_given_up_or_forgotten_leave_no_lease(in_simulation: Run) -> None:
     async def scenario(kv: KeyValueStore, group: Any) -> None:
         store = RaftStore(kv)
