@@ -20,7 +20,9 @@ __all__ = ["Starts"]
 
 def listening() -> set[int]:
     """Return the ports that this process listens at."""
-    found = psutil.Process().net_connections("tcp")
+    process = psutil.Process()
+    # Before psutil 6 the method has the shorter name.
+    found = (getattr(process, "net_connections", None) or process.connections)("tcp")
     return {each.laddr.port for each in found if each.status == psutil.CONN_LISTEN}
 
 
