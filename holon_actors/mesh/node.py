@@ -38,6 +38,7 @@ from holon_actors.serving import (
     MemoryStore,
 )
 from holon_actors.serving.catalog import Flows
+from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.life import FlowServing
 
 if TYPE_CHECKING:
@@ -174,6 +175,8 @@ class MeshNode(FlowServing):
         """Drain, and end. Does nothing more if it is called again."""
         try:
             await self.drain()
+            if self._actor is not None:
+                await give_last_notice(self._actor, Offers(self.name, self.instance, False))
         finally:  # also if the caller is cancelled meanwhile
             if self._router is not None:
                 await self._router.stop()

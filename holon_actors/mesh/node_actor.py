@@ -28,6 +28,7 @@ from holon_actors.mesh.plain_results import without_classes
 from holon_actors.mesh.views import with_schemas
 from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Answer, Call, Code, FlowServer
+from holon_actors.serving.last_notice import ListPeers
 
 __all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
 
@@ -108,8 +109,9 @@ class NodeActor(Actor):
                 self._subscribers.pop(sender, None)
                 self.unwatch(sender)
             case Changed(offers=offers):
-                for subscriber in self._subscribers:
-                    subscriber.tell(offers, self.ref)
+                self._publish(offers)
+            case ListPeers():
+                return list(self._subscribers)
             case Terminated(ref=ref):
                 self._subscribers.pop(ref, None)
                 self._callers.discard(ref)
@@ -123,6 +125,10 @@ class NodeActor(Actor):
         """Cancel the calls that are left."""
         for task in self._calls.values():
             task.cancel()
+
+    def _publish(self, offers: Offers) -> None:
+        for subscriber in self._subscribers:
+            subscriber.tell(offers, self.ref)
 
     def _forsake(self, gone: ActorRef[Any]) -> None:
         """Cancel the calls of a caller that is gone: nobody waits for them."""

@@ -110,6 +110,51 @@ def test_who_stops_a_node_that_drains_waits_for_its_calls_too() -> None:
     run(scenario)
 
 
+@flow(idempotent=False)
+async def charge(cents: int) -> int:
+    return cents
+
+
+def test_a_call_of_a_router_that_hears_late_of_the_end_goes_to_another_node() -> None:
+    async def scenario(sim: Simulation) -> None:
+        systems = [sim.node(name, heartbeat=5.0) for name in ("n1", "n2")]
+        leaving, staying = (
+            MeshNode("till", system=system, flows=[charge], engine=Engine(system=system))
+            for system in systems
+        )
+        found = StaticDiscovery(["sim://n1", "sim://n2"])
+        client = sim.node("client", heartbeat=5.0)
+        await leaving.start()
+        async with (
+            staying,
+            Router(discovery=found, strategy="round-robin", system=client) as router,
+        ):
+            sim.network.clog("n1", "client", 2.0, one_way=True)
+            stopping = asyncio.create_task(leaving.stop())
+            stopping.add_done_callback(lambda _: sim.crash("n1"))  # its process ends
+            await asyncio.sleep(1.0)
+            calls = [router.call("charge", cents) for cents in range(4)]
+            assert await asyncio.gather(*calls) == [0, 1, 2, 3]
+            await stopping
+            assert sim.time() < 3.0
+
+    Simulation(1).run(scenario)
+
+
+def test_a_router_that_does_not_answer_holds_a_node_back_only_briefly() -> None:
+    async def scenario(sim: Simulation) -> None:
+        system, client = (sim.node(name, heartbeat=3_600.0) for name in ("n1", "client"))
+        node = MeshNode("till", system=system, flows=[charge], engine=Engine(system=system))
+        await node.start()
+        async with Router(discovery=DISCOVERY, system=client):
+            sim.network.hold("client", "n1", one_way=True)
+            await node.stop()
+            assert sim.time() < 6.0
+            sim.network.release("client", "n1", one_way=True)
+
+    Simulation(1).run(scenario)
+
+
 def test_a_discovery_that_does_not_answer_holds_no_node_back() -> None:
     class Silent(Listed):
         async def withdraw(self, node: NodeAddress) -> None:

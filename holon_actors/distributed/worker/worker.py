@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cgroups import available_cores
+from holon_actors.distributed.messages import WorkerLeaving
 from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.distributed.worker.worker_actor import (
     ACTOR_NAME,
@@ -22,6 +23,7 @@ from holon_actors.flows.schema import prepare_input
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer
 from holon_actors.serving.catalog import Flows
+from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.life import FlowServing
 
 if TYPE_CHECKING:
@@ -136,6 +138,8 @@ class Worker(FlowServing):
         """Drain, and end."""
         try:
             await self.drain()
+            if self._actor is not None:
+                await give_last_notice(self._actor, WorkerLeaving())
         finally:
             await self._end_engine()
             if self._own_system:

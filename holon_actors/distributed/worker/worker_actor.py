@@ -25,6 +25,7 @@ from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
 from holon_actors.serving import FlowServer
+from holon_actors.serving.last_notice import ListPeers
 
 __all__ = ["ACTOR_NAME", "FlowsChanged", "Leave", "WorkerActor"]
 
@@ -81,12 +82,12 @@ class WorkerActor(Actor):
             case SendKept() | DropKept() if sender is not None:
                 self._on_kept(message, sender)
             case Leave():
-                self._leaving = True
-                for coordinator in self._epochs:
-                    coordinator.tell(WorkerLeaving(), self.ref)
+                self._leave()
             case FlowsChanged():
                 for coordinator in self._epochs:
                     self._offer(coordinator)
+            case ListPeers():
+                self.reply(list(self._epochs))
             case Terminated(ref=ref):
                 self._epochs.pop(ref, None)
                 self._forsake(ref)
@@ -104,6 +105,11 @@ class WorkerActor(Actor):
         logging.getLogger().removeHandler(self._capture)
         for key in list(self._running):
             self._cancel(key)
+
+    def _leave(self) -> None:
+        self._leaving = True
+        for coordinator in self._epochs:
+            coordinator.tell(WorkerLeaving(), self.ref)
 
     def _offer(self, coordinator: ActorRef[Any]) -> None:
         if self._leaving:

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from holon_actors import flow
-from holon_actors.distributed import Coordinator, JobNotFound, Progress
+from holon_actors import Engine, flow
+from holon_actors.distributed import Coordinator, JobNotFound, Progress, Worker
 from holon_actors.distributed.worker.batch_runner import BatchRunner
 from holon_actors.serving import ServerDraining
 from holon_actors.testing import Simulation, eventually
@@ -143,3 +143,28 @@ def test_the_tasks_of_a_worker_whose_actor_restarts_run_again(
             assert await asyncio.gather(running, coordinator.execute(nap, 1.0)) == [5.0, 1.0]
 
     run_cluster(scenario, [nap], workers=1)
+
+
+def test_a_task_that_is_sent_to_a_worker_as_it_ends_goes_to_another_one() -> None:
+    @flow(idempotent=False)
+    async def charge(cents: int) -> int:
+        return cents
+
+    async def scenario(sim: Simulation) -> None:
+        nodes = [sim.node(name, heartbeat=5.0) for name in ("w1", "w2", "client")]
+        leaving, staying = (
+            Worker(flows=[charge], name=node.name, system=node, engine=Engine(system=node))
+            for node in nodes[:2]
+        )
+        await leaving.start()
+        made = Coordinator(["sim://w1", "sim://w2"], strategy="round-robin", system=nodes[2])
+        async with staying, made as coordinator:
+            await asyncio.sleep(1.0)
+            sim.network.clog("w1", "client", 2.0, one_way=True)
+            stopping = asyncio.create_task(leaving.stop())
+            await asyncio.sleep(1.0)
+            calls = [coordinator.execute(charge, cents) for cents in range(4)]
+            assert await asyncio.gather(*calls) == [0, 1, 2, 3]
+            await stopping
+
+    Simulation(1).run(scenario)

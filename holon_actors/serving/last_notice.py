@@ -1,0 +1,33 @@
+"""Lets a server wait until those who send it work have heard of its end.
+
+Work that is on its way when a link ends may have run, as far as its sender knows. A link keeps the
+order of messages, so no more work comes from a peer that has answered the notice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from holon_actors.actors import ActorError, ActorRef
+
+__all__ = ["ListPeers", "give_last_notice"]
+
+HEARD_S = 5.0  # longer: a peer that stands still holds up the end; shorter: its calls are lost
+
+
+class ListPeers:
+    """Asks a server's actor for those who send it work. No message for the wire."""
+
+
+async def give_last_notice(actor: ActorRef[Any], notice: Any) -> None:
+    """Send a notice to the peers of an actor. Returns once the actor has handled all that they had
+    sent before, or after `HEARD_S`.
+    """
+    try:
+        peers = await actor.ask(ListPeers(), HEARD_S)
+        asks = [peer.ask(notice, HEARD_S, sender=actor) for peer in peers]
+        await asyncio.gather(*asks, return_exceptions=True)  # those that are gone send nothing
+        await actor.ask(ListPeers(), HEARD_S)  # waits behind their work
+    except ActorError:
+        pass  # the actor or its system has ended before
