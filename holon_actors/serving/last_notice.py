@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from holon_actors.actors import ActorError, ActorRef
+from holon_actors.actors import ActorRef
+from holon_actors.errors import HolonError
 
 __all__ = ["ListPeers", "give_last_notice"]
 
@@ -24,10 +25,13 @@ async def give_last_notice(actor: ActorRef[Any], notice: Any) -> None:
     """Send a notice to the peers of an actor. Returns once the actor has handled all that they had
     sent before, or after `HEARD_S`.
     """
+    peers = await _answer(actor, ListPeers()) or ()
+    await asyncio.gather(*(_answer(peer, notice, actor) for peer in peers))
+    await _answer(actor, ListPeers())  # waits behind their work
+
+
+async def _answer(asked: ActorRef[Any], message: Any, sender: ActorRef[Any] | None = None) -> Any:
     try:
-        peers = await actor.ask(ListPeers(), HEARD_S)
-        asks = [peer.ask(notice, HEARD_S, sender=actor) for peer in peers]
-        await asyncio.gather(*asks, return_exceptions=True)  # those that are gone send nothing
-        await actor.ask(ListPeers(), HEARD_S)  # waits behind their work
-    except ActorError:
-        pass  # the actor or its system has ended before
+        return await asked.ask(message, HEARD_S, sender=sender)
+    except HolonError:
+        return None  # it is gone, or stands still

@@ -112,6 +112,21 @@ def test_a_client_that_knows_the_slices_of_before_a_loss_reads_those_of_after_it
     run_cluster(scenario, [large_at_first])
 
 
+def test_a_read_goes_on_when_its_coordinator_steps_down_meanwhile() -> None:
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(blob, LARGE)
+        await asyncio.sleep(5.0)
+        sim.network.clog("w1", "client", 0.3, one_way=True)
+        reading = asyncio.ensure_future(job)
+        await asyncio.sleep(0.1)
+        coordinator._lead(None)
+        coordinator._lead(2)
+        async with asyncio.timeout(10.0):
+            assert len(await reading) == LARGE
+
+    run_cluster(scenario, FLOWS, workers=1)
+
+
 def test_a_result_that_no_raft_group_would_take_is_read_after_a_change_of_leader() -> None:
     coordinators = [f"sim://{name}?peer={name}" for name in ("c1", "c2", "c3")]
 

@@ -206,6 +206,7 @@ class CoordinatorActor(Actor):
         if epoch is None:
             if self._runner is not None:
                 self._tell_clients(NotLeading())
+                self._runner.kept.step_down()
             self._runner = None
             return
         self._epoch = epoch

@@ -10,10 +10,11 @@ from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import ResultsLost, StoredJob
 from holon_actors.distributed.kept import DropKept, KeptSent, ReadKept, SendKept
 from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.reports import NotLeading
 
 __all__ = ["KeptReads"]
 
-Answer = Callable[[Packed | None], None]
+Answer = Callable[[Packed | NotLeading | None], None]
 
 
 @dataclass(slots=True)
@@ -69,6 +70,13 @@ class KeptReads:
                 answer(None)
 
         self._store.commit(ResultsLost(read.job, read.worker), lost)
+
+    def step_down(self) -> None:
+        """Send those who wait to the next coordinator that leads."""
+        reads, self._reads = self._reads, {}
+        for read in reads.values():
+            for answer in read.answers:
+                answer(NotLeading())
 
     def lose_worker(self, name: str) -> None:
         """Take in that a worker has ended."""
