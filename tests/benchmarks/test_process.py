@@ -25,9 +25,10 @@ def test_a_worker_that_does_not_exist_says_so() -> None:
 
 
 def test_a_worker_out_of_time_is_killed() -> None:
+    before = {*psutil.Process().children()}  # of shared fixtures
     with pytest.raises(MeasurementFailed, match=r"no result within 0\.2 s"):
         measure("ask", PLAIN, 10**9, timeout_s=0.2)
-    assert psutil.Process().children() == []
+    assert {*psutil.Process().children()} <= before
 
 
 def test_the_value_is_read_from_the_last_line() -> None:

@@ -13,13 +13,14 @@ from typing import Any
 
 from holon_actors import ActorSystem, DeadLetter, OneForOne, ProcessDied
 from tests.actors.kit import Collector, Heard, until
-from tests.actors.process.children import children
 from tests.actors.process.kit import Add, Counter, Tell
 
 KILLS = 25
 
 
-async def test_every_ask_ends_and_order_holds_when_processes_are_killed_under_load() -> None:
+async def test_every_ask_ends_and_order_holds_when_processes_are_killed_under_load(
+    children: Any,
+) -> None:
     rng = random.Random(7)
     patient = OneForOne(max_restarts=10_000)
     async with ActorSystem("test", supervision=patient) as system:

@@ -17,7 +17,6 @@ import pytest
 
 from holon_actors import ActorRestarted, ActorSystem
 from tests.actors.kit import Heard, ended, until
-from tests.actors.process.children import children
 from tests.actors.process.kit import Add, Blocking, Counter, Pid, Starting
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -34,7 +33,7 @@ def descriptors() -> list[str]:
     return sorted(found)
 
 
-async def test_a_shutdown_leaves_no_process_and_no_descriptor() -> None:
+async def test_a_shutdown_leaves_no_process_and_no_descriptor(children: Any) -> None:
     async with ActorSystem("first") as system:  # starts the fork server, which is shared
         await system.spawn(Counter, dispatcher="process").ask(Pid(), timeout=30)
     before = descriptors()
@@ -60,7 +59,7 @@ async def test_an_actor_that_ends_takes_its_descriptors_along(system: ActorSyste
     assert descriptors() == before
 
 
-async def test_a_shutdown_ends_a_process_that_blocks(tmp_path: Path) -> None:
+async def test_a_shutdown_ends_a_process_that_blocks(children: Any, tmp_path: Path) -> None:
     system = ActorSystem("test")
     ref: Any = system.spawn(Blocking, dispatcher="process")
     path = tmp_path / "never"
@@ -72,7 +71,7 @@ async def test_a_shutdown_ends_a_process_that_blocks(tmp_path: Path) -> None:
     assert children() == []
 
 
-async def test_a_shutdown_ends_a_process_that_is_just_starting() -> None:
+async def test_a_shutdown_ends_a_process_that_is_just_starting(children: Any) -> None:
     async with ActorSystem("test") as system:
         system.spawn(Counter, dispatcher="process")
     assert children() == []
