@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any
@@ -27,14 +28,25 @@ class DnsServer(BaseResolver):  # type: ignore[misc]
         self.rcode = 0
         self.silent = False
         self.asked: Counter[str] = Counter()  # by protocol, and by name
-        log = DNSLogger(log="-request,-reply,-truncated,-error", prefix=False)
-        self._servers: list[Any] = []
-        self.port = 0
-        for tcp in (False, True):
-            server = DNSServer(self, address="127.0.0.1", port=self.port, tcp=tcp, logger=log)
+        self._servers = self._bound()
+        self.port: int = self._servers[0].server.server_address[1]
+        for server in self._servers:
             server.start_thread()
-            self._servers.append(server)
-            self.port = server.server.server_address[1]
+
+    def _bound(self) -> list[Any]:
+        """Return servers for TCP and UDP. A number that is free for one may be taken for the other,
+        far more often for TCP.
+        """
+        log = DNSLogger(log="-request,-reply,-truncated,-error", prefix=False)
+        while True:
+            tcp = DNSServer(self, address="127.0.0.1", port=0, tcp=True, logger=log)
+            port = tcp.server.server_address[1]
+            try:
+                return [tcp, DNSServer(self, address="127.0.0.1", port=port, logger=log)]
+            except OSError as error:
+                tcp.server.server_close()
+                if error.errno != errno.EADDRINUSE:
+                    raise
 
     def resolve(self, request: Any, handler: Any) -> Any:
         name, kind = str(request.q.qname).lower(), QTYPE[request.q.qtype]
