@@ -75,7 +75,8 @@ async def test_ended_executions_are_not_kept_by_the_engine() -> None:
             await asyncio.gather(*[engine.submit(echo, n, isolation=isolation) for n in range(50)])
         await engine.execute(echo, 0)
         gc.collect()
-        kept = [o for o in gc.get_objects() if isinstance(o, Execution) and o.host.name == "engine"]
+        host = engine._workload  # other tests may have left engines of the same name
+        kept = [o for o in gc.get_objects() if isinstance(o, Execution) and o.host is host]
         # Idle executors may still hold the lease they had last.
         assert len(kept) <= 2 * engine.max_concurrency
 
