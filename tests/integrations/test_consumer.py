@@ -9,8 +9,8 @@ import pytest
 from holon_actors import flow
 from holon_actors.actors import Backoff, OneForOne
 from holon_actors.integrations.consuming import consumer as consumers
+from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.message import Message
-from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settling import WRITE_ATTEMPTS
 from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, double
 from tests.support.virtual_time import run_virtual
@@ -43,13 +43,13 @@ class Calls:
 async def test_rule_31_a_consumer_without_progress_is_noticed_and_begins_anew(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(consumers, "LOOK_S", 0.01)
-    monkeypatch.setattr(consumers, "STUCK_S", 0.05)
+    monkeypatch.setattr(liveness, "LOOK_S", 0.01)
+    monkeypatch.setattr(liveness, "STUCK_S", 0.05)
     broker = Broker(b"1")
     broker.hangs = True
     async with ScriptedConsumer(broker, double):
         await until(lambda: broker.sessions >= 2)
-        monkeypatch.setattr(consumers, "STUCK_S", 3600.0)  # a busy machine is not stuck
+        monkeypatch.setattr(liveness, "STUCK_S", 3600.0)  # a busy machine is not stuck
         broker.hangs = False
         await until(lambda: broker.settled)
     assert "no progress for 0.05 s" in caplog.text
@@ -59,14 +59,14 @@ async def test_rule_31_a_consumer_that_was_stuck_begins_anew_once_and_goes_on(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     restart_after(0.001, monkeypatch)
-    monkeypatch.setattr(consumers, "LOOK_S", 0.001)
+    monkeypatch.setattr(liveness, "LOOK_S", 0.001)
     broker, looks = Broker(), list[int]()
 
-    def is_stuck(*_: object) -> bool:
+    def seconds(*_: object, **__: object) -> float:
         looks.append(broker.sessions)
-        return broker.sessions == 1
+        return liveness.STUCK_S if broker.sessions == 1 else 0.0
 
-    monkeypatch.setattr(Session, "is_stuck", is_stuck)
+    monkeypatch.setattr(liveness.Stall, "seconds", seconds)
     async with ScriptedConsumer(broker, double):
         await until(lambda: looks.count(2) > 2 or broker.sessions > 2)
         assert broker.sessions == 2
@@ -149,11 +149,11 @@ async def test_a_session_that_has_failed_is_closed_once_and_before_the_pause(
     is_stuck: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     restart_after(3600.0, monkeypatch)
-    monkeypatch.setattr(consumers, "LOOK_S", 0.001)
+    monkeypatch.setattr(liveness, "LOOK_S", 0.001)
     calls, broker = Calls(monkeypatch), Broker()
     async with ScriptedConsumer(broker, double):
         if is_stuck:
-            monkeypatch.setattr(Session, "is_stuck", lambda *_: True)
+            monkeypatch.setattr(liveness, "STUCK_S", 0.0)
         else:
             broker.new = [None]  # type: ignore[list-item]  # an error of the source's
         await until(lambda: "close" in calls.ended)

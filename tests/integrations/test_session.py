@@ -63,6 +63,10 @@ class ScriptedSource:
         found, self._broker.new = self._broker.new, []
         return found
 
+    async def probe(self) -> None:
+        if self._broker.is_full:
+            raise Away("no answer")
+
     async def begin_again(self, message: Message) -> bool:
         loss, self._broker.loss = self._broker.loss, None
         if loss is not None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
 from holon_actors.errors import ConfigError, HolonError
+from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.metrics import read_consumer
 from holon_actors.integrations.consuming.session import Session
@@ -21,14 +23,12 @@ from holon_actors.serving.life import DRAIN_S, FlowServing
 
 __all__ = ["Consumer", "ConsumerStuck"]
 
-LOOK_S = 5.0  # between two looks at the progress
-STUCK_S = 60.0  # without any progress, though there is something to do
 CLOSE_S = 30.0
 _RESTARTS = OneForOne(max_restarts=1_000, window=3600.0, backoff=Backoff(initial=1.0, max=30.0))
 
 
 class ConsumerStuck(HolonError):
-    """A consumer has made no progress for a minute, though messages wait. It begins anew."""
+    """A consumer has made no progress for a minute, though its broker answers. It begins anew."""
 
 
 class Consumer(FlowServing):
@@ -149,13 +149,9 @@ class Consumer(FlowServing):
 
 @dataclass(frozen=True, slots=True)
 class _Ended:
-    """A session has ended. No message for the wire."""
+    """A session has ended, or the wait for it to be stuck. No message for the wire."""
 
     task: asyncio.Task[None]
-
-
-class _Look:
-    """A timer message."""
 
 
 class SessionActor(Actor):
@@ -165,6 +161,7 @@ class SessionActor(Actor):
         self._consumer = consumer
         self._opened = opened  # done once the first session has tried to connect
         self._task: asyncio.Task[None] | None = None
+        self._watching: asyncio.Task[None] | None = None
 
     def started(self) -> None:
         """Begin a session, unless a drain has begun."""
@@ -172,9 +169,18 @@ class SessionActor(Actor):
             self._on_opened()
             return
         self._session = self._consumer._new_session()
-        self._task = self.system.loop.create_task(self._session.run(self._on_opened))
-        self._task.add_done_callback(lambda task: self.ref.tell(_Ended(task)))
-        self.schedule(LOOK_S, _Look(), every=LOOK_S)
+        self._task = self._begin(self._session.run(self._on_opened))
+        watch = liveness.wait_until_stuck(self._session, self.system.loop.time)
+        self._watching = self._begin(watch)
+
+    def _begin(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        def tell_end(task: asyncio.Task[None]) -> None:
+            if task in (self._task, self._watching):  # else this actor has ended it
+                self.ref.tell(_Ended(task))
+
+        task = self.system.loop.create_task(work)
+        task.add_done_callback(tell_end)
+        return task
 
     def _on_opened(self) -> None:
         if not self._opened.done():
@@ -185,10 +191,9 @@ class SessionActor(Actor):
         match message:
             case _Ended(task) if task is self._task:
                 await self._on_end(task)
-            case _Look() if self._consumer.ready and self._session.is_stuck(STUCK_S):
-                name = self._session.source.name
-                await self._fail(ConsumerStuck(f"{name}: no progress for {STUCK_S:g} s"))
-            case _Ended() | _Look():  # the mailbox outlives a restart, and so an earlier session
+            case _Ended(task) if task is self._watching:
+                await self._on_stuck(task)
+            case _Ended():  # the mailbox outlives a restart, and so an earlier session
                 pass
             case _:
                 self.unhandled(message)
@@ -201,6 +206,11 @@ class SessionActor(Actor):
             self._opened.set_exception(error)  # for who has started the consumer
             return
         await self._fail(error)
+
+    async def _on_stuck(self, task: asyncio.Task[None]) -> None:
+        if self._consumer.ready and not task.cancelled():
+            text = f"{self._session.source.name}: no progress for {liveness.STUCK_S:g} s"
+            await self._fail(task.exception() or ConsumerStuck(text))
 
     async def _fail(self, error: BaseException) -> None:
         """End the session first. `stopped` comes only after the pause before the restart, and an
@@ -215,7 +225,12 @@ class SessionActor(Actor):
 
     async def stopped(self) -> None:
         """End the session."""
-        task, self._task = self._task, None
-        if task is not None:
+        task, watching, self._task, self._watching = self._task, self._watching, None, None
+        if task is None or watching is None:
+            return
+        watching.cancel()  # a probe takes as long to disconnect as the session
+        try:
             await end_tasks(task)
             await self._session.close()
+        finally:
+            await end_tasks(watching)

@@ -50,7 +50,8 @@ class Session:
     ) -> None:
         self.source = source
         self.intake = Intake(settings.concurrency)
-        self.last_turn = clock()  # when the source has last returned, with or without messages
+        self.last_turn = clock()  # when a poll has last ended, also one in vain
+        self.last_read = clock()  # when one has last succeeded, with or without messages
         self.last_message = clock()
         self._server = server
         self._settings = settings
@@ -119,13 +120,11 @@ class Session:
         except Exception as error:  # noqa: BLE001  # what was not told comes again
             _logger.warning("%s: the broker was not told what is done: %r", self.source.name, error)
 
-    def is_stuck(self, patience_s: float) -> bool:
-        """Return whether the source should have brought something long ago."""
-        now = self._clock()
-        if now - self.last_turn > patience_s:
-            return True
+    @property
+    def is_starved(self) -> bool:
+        """Whether there is nothing to do here, though messages wait at the broker."""
         is_idle = not (self._running or self._outbox or self.intake.under_way)
-        return bool(self.source.lag) and is_idle and now - self.last_message > patience_s
+        return bool(self.source.lag) and is_idle
 
     # --- reading ---
 
@@ -148,7 +147,7 @@ class Session:
 
     async def _read_once(self) -> None:
         messages = await self.source.read(self)
-        self.last_turn = self._clock()
+        self.last_turn = self.last_read = self._clock()
         if messages:
             self.last_message = self.last_turn
             self.intake.add(messages)

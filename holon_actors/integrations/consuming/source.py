@@ -30,6 +30,9 @@ class Source(Protocol):
     async def read(self, session: Session) -> Sequence[Message]:
         """Return new messages. Waits for a moment if there are none, or no room for them."""
 
+    async def probe(self) -> None:
+        """Ask the broker over a new connection. Raises if a new source could not read now."""
+
     async def begin_again(self, message: Message) -> bool:
         """Count one more attempt. Returns False if the message is another member's by now."""
 

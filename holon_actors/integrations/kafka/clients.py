@@ -161,6 +161,23 @@ class Clients:
             return False
         return True
 
+    async def probe(self, topic: str) -> None:
+        """Ask with a new client. Raises unless the group has a coordinator, and each partition of
+        the topic a leader.
+        """
+        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra, which is there
+        from aiokafka.errors import LeaderNotAvailableError  # noqa: PLC0415  # as above
+
+        admin = made(AIOKafkaAdminClient, self._settings)
+        try:
+            await start_client(admin)
+            (described,) = await admin.describe_topics([topic])
+            if any(each["leader"] < 0 for each in described["partitions"]):
+                raise LeaderNotAvailableError(f"a partition of {topic!r} has no leader")
+            await admin.list_consumer_group_offsets(self._group)
+        finally:
+            await stop_client(admin)
+
     async def stop(self) -> None:
         """Disconnect all, also if this is cancelled."""
         async with AsyncExitStack() as steps:  # the consumer first: its listener uses the others

@@ -98,6 +98,10 @@ class KafkaSource:
             if self._commits:
                 await asyncio.wait(self._commits, timeout=LAST_COMMIT_S)
 
+    async def probe(self) -> None:
+        """See `Source`."""
+        await self._clients.probe(self._topics.source)
+
     def _note_answer(self) -> None:
         self.last_answer = asyncio.get_running_loop().time()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+from functools import partial
 from typing import Any
 
 from holon_actors.integrations.consuming.consumer import Consumer
@@ -77,7 +78,7 @@ class RedisStreamConsumer(Consumer):
 
     def _make_source(self) -> RedisSource:
         return RedisSource(
-            connect(self._url, "RedisStreamConsumer"),
+            partial(connect, self._url, "RedisStreamConsumer"),
             *self._place,
             is_named=self._is_named,
             min_idle_s=self._min_idle_s,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -36,7 +36,7 @@ class RedisSource:
 
     def __init__(
         self,
-        client: Redis,
+        connect: Callable[[], Redis],
         stream: str,
         group: str,
         consumer: str,
@@ -51,7 +51,8 @@ class RedisSource:
         self.away = error_kinds()
         self.lag: int | None = None
         self.last_answer: float | None = None
-        self._client = client
+        self._connect = connect
+        self._client = client = connect()
         self._stream = stream
         self._reader = GroupReader(client, (stream, retry_stream(stream, group)), group, consumer)
         self._is_named = is_named  # by the user: the next consumer has the same name
@@ -111,6 +112,14 @@ class RedisSource:
             self._held[message] = entry
             messages.append(message)
         return messages
+
+    async def probe(self) -> None:
+        """See `Source`. In a cluster, the key leads to the server that has the stream."""
+        client = self._connect()
+        try:
+            await client.exists(self._stream)
+        finally:
+            await disconnect(client)
 
     def _note_answer(self) -> None:
         self.last_answer = asyncio.get_running_loop().time()

@@ -23,7 +23,7 @@ from holon_actors.integrations.kafka.clients import checked_settings
 from holon_actors.viz import TraceRecorder
 from tests.integrations.kafka.conftest import Topics, own_broker
 from tests.integrations.kafka.member import KILLED, STOPS, member
-from tests.integrations.outages import silent_s, wait_out_outage
+from tests.integrations.outages import hang_first_session, silent_s, wait_out_outage
 from tests.mesh.processes import started
 from tests.support.waiting import until
 
@@ -262,8 +262,19 @@ async def test_a_member_without_partitions_shows_that_its_broker_answers(
         await until(has_heard_again, within_s=60.0)
 
 
+async def test_rule_31_a_client_that_hangs_is_replaced(
+    topics: Topics, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    hang_first_session(sources.KafkaSource, monkeypatch)
+    topic = await topics.new()
+    await topics.fill(topic, b"1", b"2", b"3")
+    async with runner(topics, topic):
+        await until(lambda: len(ran) == 3, within_s=120.0)
+    assert "ConsumerStuck" in caplog.text
+
+
 async def test_a_broker_that_is_away_at_the_start_or_for_a_minute_is_waited_for(
-    tmp_path: Path,
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The minute is a moment, except in `make soak`."""
     gate = asyncio.Event()
@@ -284,7 +295,7 @@ async def test_a_broker_that_is_away_at_the_start_or_for_a_minute_is_waited_for(
             await until(lambda: ran, within_s=60.0)
             broker.kill()
             gate.set()
-            await wait_out_outage(found)
+            await wait_out_outage(found, caplog)
             assert found.ready
             broker.start()
             await topics.fill("late", b"30")

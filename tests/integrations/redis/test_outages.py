@@ -14,7 +14,7 @@ from redis.asyncio import Redis
 from holon_actors import flow
 from holon_actors.integrations.redis import RedisStreamConsumer
 from holon_actors.integrations.redis import source as sources
-from tests.integrations.outages import silent_s, wait_out_outage
+from tests.integrations.outages import hang_first_session, silent_s, wait_out_outage
 from tests.support.services.redis import RedisServer
 from tests.support.services.server import ServiceMissing, skip_or_fail
 from tests.support.waiting import until
@@ -60,7 +60,7 @@ async def test_a_server_that_is_away_for_a_minute_is_waited_for_and_no_entry_is_
             await until(lambda: begun)
             server.kill()
             gate.set()
-            await wait_out_outage(consumer)
+            await wait_out_outage(consumer, caplog)
             assert consumer.ready
             server.start()
             await until(lambda: consumer.counts["done"] >= 30, within_s=90.0)
@@ -70,6 +70,17 @@ async def test_a_server_that_is_away_for_a_minute_is_waited_for_and_no_entry_is_
             }
             assert (await client.xpending("in", "g"))["pending"] == 0
     assert "ConsumerStuck" not in caplog.text
+
+
+async def test_rule_31_a_client_that_hangs_is_replaced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    hang_first_session(sources.RedisSource, monkeypatch)
+    with own_server(tmp_path, durable=False) as server:
+        await add(server, range(3))
+        async with RedisStreamConsumer(url=server.url, stream="in", group="g", flow=abs) as found:
+            await until(lambda: found.counts["done"] == 3, within_s=60.0)
+    assert "ConsumerStuck" in caplog.text
 
 
 async def test_a_consumer_without_room_shows_that_its_server_answers(

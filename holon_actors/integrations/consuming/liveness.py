@@ -1,0 +1,79 @@
+"""Notices a session that makes no progress. Time in which its broker is away does not count.
+
+A client that hangs and a broker that is away look the same from inside: neither answers. So the
+broker is probed over a new connection. Only if that works can a new session do better.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.source import Source
+
+__all__ = ["Stall", "wait_until_stuck"]
+
+LOOK_S = 5.0  # between two looks at the progress
+PROBE_AFTER_S = 10.0  # without progress; shorter: more connections to a broker that is only slow
+PROBE_S = 10.0  # for the answer to a probe
+STUCK_S = 60.0  # without progress, while the broker answers probes
+
+_logger = logging.getLogger("holon_actors")
+
+
+class Stall:
+    """Measures the time without progress: no poll has succeeded, or none has brought the messages
+    that wait.
+    """
+
+    def __init__(self, now: float) -> None:
+        self._last_not_starved = now
+        self._last_away = now
+
+    def seconds(
+        self, now: float, *, last_read: float, last_message: float, is_starved: bool
+    ) -> float:
+        """Take in a look at a session, and return how long its stall has lasted."""
+        if not is_starved:
+            self._last_not_starved = now
+        progress = min(last_read, max(last_message, self._last_not_starved))
+        return now - max(progress, self._last_away)
+
+    def note_away(self, now: float) -> None:
+        """Take in that the broker was away. The session gets its whole time once that is back."""
+        self._last_away = now
+
+
+async def wait_until_stuck(session: Session, clock: Callable[[], float]) -> None:
+    """Return once a session has made no progress for `STUCK_S`, though its broker answers."""
+    stall = Stall(clock())
+
+    def stalled_s() -> float:
+        return stall.seconds(
+            clock(),
+            last_read=session.last_read,
+            last_message=session.last_message,
+            is_starved=session.is_starved,
+        )
+
+    while True:
+        await asyncio.sleep(LOOK_S)
+        before_s = stalled_s()
+        if before_s < min(PROBE_AFTER_S, STUCK_S):
+            continue
+        if not await _answers(session.source):
+            stall.note_away(clock())
+        elif min(before_s, stalled_s()) >= STUCK_S:  # it may have gone on meanwhile
+            return
+
+
+async def _answers(source: Source) -> bool:
+    try:
+        async with asyncio.timeout(PROBE_S):
+            await source.probe()
+    except Exception as error:  # noqa: BLE001  # whatever it is, a new session would meet it too
+        _logger.warning("%s: a new connection to the broker fails, too: %r", source.name, error)
+        return False
+    return True
