@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator
 from typing import Any
+from uuid import UUID
 
 import aiohttp
 import grpc
@@ -13,7 +15,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from holon_actors import Engine, flow
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
-from holon_actors.integrations.http import HttpServer
+from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
 from holon_actors.runtime.trace_context import TraceContext, current_trace
 from holon_actors.serving import Code
 from tests.support.waiting import until
@@ -123,7 +125,34 @@ async def test_rule_41_every_error_is_a_problem(
     async with web.request(method, path) as response:
         assert (response.status, response.content_type) == (status, "application/problem+json")
         problem = await response.json()
-        assert {"type", "title", "status", "detail"} <= problem.keys()
+        assert {"type", "title", "status", "detail", "instance"} == problem.keys()
+
+
+async def test_rule_41_the_instance_of_a_problem_finds_its_cause_in_the_log(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    caplog.set_level(logging.INFO, "holon_actors.access")
+    instances = []
+    server = HttpServer(flows=FLOWS, access_log=True)
+    async with server, HttpClient(server.address) as client:
+        for _ in range(2):
+            with pytest.raises(HttpCallError) as caught:
+                await client.call("/fail")
+            instances.append(str(caught.value.instance))
+    assert len({UUID(each) for each in instances}) == 2
+    for instance in instances:
+        failure, access = (each for each in caplog.records if instance in each.getMessage())
+        assert failure.exc_info is not None
+        assert str(failure.exc_info[1]) == "secret"
+        assert "POST '/fail' 500" in access.getMessage()
+
+
+async def test_rule_39_a_failure_is_told_again_as_the_same_problem(
+    web: aiohttp.ClientSession,
+) -> None:
+    first, again, other = [(await post(web, "/fail", None, idempotency_key=k))[1] for k in "aab"]
+    assert first == again
+    assert first["instance"] != other["instance"]
 
 
 async def test_rule_42_the_trace_goes_along_over_both() -> None:

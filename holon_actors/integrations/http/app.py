@@ -31,7 +31,7 @@ from holon_actors.integrations.http.messages import (
     Request,
     Response,
 )
-from holon_actors.integrations.http.problems import problem, problem_of
+from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
 from holon_actors.serving.catalog import ServedFlow
@@ -123,7 +123,8 @@ class FlowApp:
             return response
         answer = await self._server.answer(call)
         if answer.code is not Code.OK:
-            return problem_of(answer, route.served.name, is_named=route.is_named)
+            key = call.idempotency_key
+            return problem_of(answer, route.served.name, is_named=route.is_named, key=key)
         return self._result(route, request, answer, writing or JSON)
 
     async def _input(self, route: Route, request: Request, reading: Format) -> Any:
@@ -163,8 +164,9 @@ class FlowApp:
         try:
             body = writing.write(answer.value)
         except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
-            _log.error("flow %r: %s", route.served.name, error)
-            return problem(500, f"flow {route.served.name!r} returned what has no JSON form")
+            name, instance = route.served.name, new_instance()
+            _log.error("flow %r: %s (%s)", name, error, instance)
+            return problem(500, f"flow {name!r} returned what has no JSON form", instance=instance)
         headers = {"Content-Type": writing.content_type}
         if route.served.flow.meta.pure:
             tag = headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'

@@ -242,4 +242,5 @@ def _error_of(path: str, status: int | None, headers: Any, content: bytes) -> Ht
         code,
         problem.get("errors", ()),
         float(after) if after.isdigit() else None,
+        problem.get("instance"),
     )

@@ -16,6 +16,7 @@ class HttpCallError(HolonError):
 
     `status` is that of HTTP, and `code` says what became of the call. `errors` has the places of
     the input that do not fit, each with "detail" and "pointer". `retry_after` is in seconds.
+    `instance` names this occurrence in the server's log, or is None.
     """
 
     def __init__(
@@ -25,12 +26,14 @@ class HttpCallError(HolonError):
         code: Code,
         errors: Sequence[Any] = (),
         retry_after: float | None = None,
+        instance: str | None = None,
     ) -> None:
         super().__init__(text)
         self.status = status
         self.code = code
         self.errors = tuple(errors)
         self.retry_after = retry_after
+        self.instance = instance
 
 
 class HttpCallTimeout(HttpCallError, TimeoutError):

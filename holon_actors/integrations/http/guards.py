@@ -66,19 +66,19 @@ def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
 
 
 def with_access_log(answer: AnswerRequest) -> AnswerRequest:
-    """Log a line for each request: who, what, status, and how long it took."""
+    """Log a line for each request: who, what, status, duration, and the instance of a problem."""
 
     async def logged(request: Request) -> Response:
         clock = asyncio.get_running_loop().time
-        began, status = clock(), 499
+        began, status, instance = clock(), 499, ""
         try:
             response = await answer(request)
-            status = response.status
+            status, instance = response.status, response.instance
         finally:
             took_ms = 1000 * (clock() - began)
             # `!r` keeps control characters of a path out of the log.
             what = request.peer or "-", request.method, request.path
-            _log.info("%s %s %r %d %.1f ms", *what, status, took_ms)
+            _log.info("%s %s %r %d %.1f ms%s", *what, status, took_ms, instance and f" {instance}")
         return response
 
     return logged

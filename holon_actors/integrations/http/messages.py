@@ -61,3 +61,4 @@ class Response:
     status: int
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes | Streamed = b""
+    instance: str = ""  # of a problem, for the log

@@ -16,6 +16,7 @@ _PROBLEM = {
         "title": {"type": "string"},
         "status": {"type": "integer"},
         "detail": {"type": "string"},
+        "instance": {"type": "string", "format": "uri"},
         "errors": {
             "type": "array",
             "items": {
@@ -24,7 +25,7 @@ _PROBLEM = {
             },
         },
     },
-    "required": ["type", "title", "status", "detail"],
+    "required": ["type", "title", "status", "detail", "instance"],
 }
 _ERRORS = {
     400: "The request is malformed",

@@ -1,4 +1,8 @@
-"""Errors as RFC 9457 wants them: `application/problem+json`."""
+"""Errors as RFC 9457 wants them: `application/problem+json`.
+
+`instance` names one occurrence, in the problem and in the server's log. So a caller can say which
+error it has met, though it never sees the text of a flow's exception.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,7 @@ import json
 import logging
 import math
 import random
+import uuid
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
@@ -17,7 +22,7 @@ from holon_actors.integrations.http.messages import Response
 from holon_actors.runtime import EngineOverloaded
 from holon_actors.serving import Answer, Code
 
-__all__ = ["CODES", "code_of", "problem", "problem_of"]
+__all__ = ["CODES", "code_of", "new_instance", "problem", "problem_of"]
 
 KIND = "application/problem+json"
 # A status for each code of an answer.
@@ -34,30 +39,48 @@ CODES = {
     Code.KEY_REUSED: 422,
 }
 _MISFITS_MAX = 20
+_KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)  # what all calls with the same key are told
 
 _log = logging.getLogger("holon_actors")
 
 
+def new_instance(key: str | None = None) -> str:
+    """Return the name of an occurrence. Calls with the same idempotency key are one."""
+    return (uuid.uuid4() if key is None else uuid.uuid5(uuid.NAMESPACE_URL, f"holon:{key}")).urn
+
+
 def problem(
-    status: int, detail: str, *, kind: str = "", headers: dict[str, str] | None = None, **more: Any
+    status: int,
+    detail: str,
+    *,
+    kind: str = "",
+    headers: dict[str, str] | None = None,
+    instance: str = "",
+    **more: Any,
 ) -> Response:
     """Return an error. `kind` names it for programs, and `more` are members of its own."""
+    instance = instance or new_instance()
     content = {
         "type": f"urn:holon:{kind}" if kind else "about:blank",
         "title": HTTPStatus(status).phrase,
         "status": status,
         "detail": detail,
+        "instance": instance,
         **more,
     }
     body = json.dumps(content, ensure_ascii=False).encode("utf-8", "replace")
-    return Response(status=status, headers={"Content-Type": KIND, **(headers or {})}, body=body)
+    headers = {"Content-Type": KIND, **(headers or {})}
+    return Response(status=status, headers=headers, body=body, instance=instance)
 
 
-def problem_of(answer: Answer, flow: str, *, is_named: bool = False) -> Response:
+def problem_of(
+    answer: Answer, flow: str, *, is_named: bool = False, key: str | None = None
+) -> Response:
     """Return the error of a call. The text of a flow's own exception stays inside. `is_named` says
-    that the body has the parameters by name.
+    that the body has the parameters by name, and `key` is the call's idempotency key.
     """
     code, error = answer.code, answer.error
+    instance = new_instance(key if code in _KEPT else None)
     headers = {}
     if answer.retry_after is not None:
         headers["Retry-After"] = str(_spread(answer.retry_after))
@@ -65,7 +88,7 @@ def problem_of(answer: Answer, flow: str, *, is_named: bool = False) -> Response
     match code:
         case Code.FAILED:
             detail = f"flow {flow!r} has failed"
-            _log.error("flow %r has failed", flow, exc_info=error)
+            _log.error("flow %r has failed (%s)", flow, instance, exc_info=error)
         case Code.CANCELLED:
             detail = f"flow {flow!r} was cancelled"
         case _:
@@ -74,9 +97,8 @@ def problem_of(answer: Answer, flow: str, *, is_named: bool = False) -> Response
         more["errors"] = _misfits(error, is_named=is_named)
     # What holds the call up is not how busy the server is, but how often its flows may run.
     by_rate = isinstance(error, EngineOverloaded) and error.by_rate
-    return problem(
-        429 if by_rate else CODES[code], detail, kind=code.value, headers=headers, **more
-    )
+    status = 429 if by_rate else CODES[code]
+    return problem(status, detail, kind=code.value, headers=headers, instance=instance, **more)
 
 
 def _spread(seconds: float) -> int:
