@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import sys
 from asyncio.subprocess import DEVNULL, Process
 from pathlib import Path
@@ -24,15 +25,19 @@ HOLON = sys.executable, "-m", "holon_actors.cli"
 Times = frozenset[tuple[Path, int, int]]
 
 
-def serve_again(file: Path) -> None:
-    """Run the server, and a new one after each change, until a signal comes."""
+def serve_again(target: str) -> None:
+    """Run the server of `FILE[:FLOW]`, and a new one after each change, until a signal comes."""
+    # A terminal that closes does not reach the server, which would keep its ports.
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # not under `nohup`
+        signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     try:
-        run_interruptible(_serve_again(file), "")
+        run_interruptible(_serve_again(target), "")
     except Interrupted:
         return  # the child has drained
 
 
-async def _serve_again(file: Path) -> None:
+async def _serve_again(target: str) -> None:
+    file = Path(target.partition(":")[0])
     folder = file.parent if file.suffix == ".py" else Path()
     arguments = _once(sys.argv[1:])
     seen = _times(folder)
@@ -43,7 +48,7 @@ async def _serve_again(file: Path) -> None:
             times = _times(folder)
             changed = sorted({path.name for path, *_ in times ^ seen})
             seen = times
-            if changed and await _can_load(file):
+            if changed and await _can_load(target):
                 click.echo(f"{', '.join(changed)} changed: starting anew", err=True)
                 await _end(child)
                 child = await _started(*arguments)
@@ -63,10 +68,15 @@ async def _started(*arguments: str) -> Process:
     return await asyncio.create_subprocess_exec(*HOLON, *arguments, process_group=0)
 
 
-async def _can_load(file: Path) -> bool:
+async def _can_load(target: str) -> bool:
     """Load the flows in a process of their own. It writes an error to stderr."""
-    process = await asyncio.create_subprocess_exec(*HOLON, "inspect", str(file), stdout=DEVNULL)
-    return await process.wait() == 0
+    process = await asyncio.create_subprocess_exec(*HOLON, "inspect", target, stdout=DEVNULL)
+    try:
+        return await process.wait() == 0
+    finally:
+        if process.returncode is None:  # a signal has come during a slow import
+            process.kill()
+            await process.wait()
 
 
 async def _end(child: Process) -> None:

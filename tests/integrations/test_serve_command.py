@@ -21,6 +21,7 @@ from holon_actors.integrations.http import HttpCallError, HttpClient
 from holon_actors.mesh import Router, StaticDiscovery
 from tests.integrations.grpc.certificates import make_certificates
 from tests.mesh.processes import holon, started
+from tests.support.waiting import until
 
 FLOWS = '''
 from holon_actors import flow
@@ -33,7 +34,7 @@ def add(x: int, y: int = 1) -> int:
 
 
 @asynccontextmanager
-async def serving(file: Path, *options: str) -> AsyncIterator[tuple[dict[str, Any], Process]]:
+async def serving(file: Path | str, *options: str) -> AsyncIterator[tuple[dict[str, Any], Process]]:
     """Serve a file, with what the command printed once it was ready."""
     process = await started("serve", str(file), "--json", *options)
     assert process.stdout is not None
@@ -81,6 +82,43 @@ async def test_a_change_of_the_file_starts_the_server_anew_unless_it_is_broken(
         async with HttpClient(said["http"]) as client:
             assert await client.call("/add", 1) == 100
     assert process.returncode == 0
+
+
+async def test_a_server_goes_on_if_a_change_takes_away_the_flow_that_it_serves(
+    tmp_path: Path,
+) -> None:
+    file = tmp_path / "sums.py"
+    file.write_text(FLOWS)
+    async with serving(f"{file}:add", "--http=0", "--reload") as (said, process):
+        assert process.stderr is not None
+        file.write_text(FLOWS.replace("add", "plus"))
+        while b"no flow named 'add'" not in (line := await process.stderr.readline()):
+            assert line
+        async with HttpClient(said["http"]) as client:
+            assert await client.call("/add", 1) == 2
+
+
+@pytest.mark.parametrize("ending", [signal.SIGHUP, signal.SIGTERM], ids=["hang-up", "terminate"])
+async def test_a_server_that_reloads_leaves_no_process_behind(tmp_path: Path, ending: int) -> None:
+    file = tmp_path / "sums.py"
+    file.write_text(FLOWS)
+    before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # children inherit it from `nohup`
+    try:
+        async with serving(file, "--http=0", "--reload") as (_, process):
+            assert process.stderr is not None
+            other = tmp_path / "sums.py.new"
+            other.write_text("import os, signal\nos.write(2, b'loading\\n')\nsignal.pause()\n")
+            other.replace(file)
+            assert await process.stderr.readline() == b"loading\n"
+            children = psutil.Process(process.pid).children()
+            process.send_signal(ending)
+            await until(lambda: process.returncode is not None)
+            left = [child for child in children if child.is_running()]
+            for child in left:
+                child.kill()
+            assert (len(children), left) == (2, [])
+    finally:
+        signal.signal(signal.SIGHUP, before)
 
 
 async def test_an_access_log_needs_no_other_option(tmp_path: Path) -> None:

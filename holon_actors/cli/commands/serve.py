@@ -6,7 +6,6 @@ import json
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -102,7 +101,7 @@ def command(
     if reload:
         from holon_actors.cli.reloading import serve_again  # noqa: PLC0415  # for development
 
-        serve_again(Path(target.partition(":")[0]))
+        serve_again(target)
         return
     if http is None and grpc is None:
         serve_node(target, as_json=as_json, port_option="--mesh", **options)
