@@ -5,25 +5,39 @@ for `StoredAnswers`.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
-from holon_transports import codec
+import msgpack
+from holon_transports import CodecError, codec
 
 from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.served_values import with_bytes
 
 __all__ = ["dumps", "loads"]
 
-loads = codec.loads
+_ALL_TEXTS = "surrogatepass"
 
 
 def dumps(value: Any) -> bytes:
-    """Return a value as bytes. Raises the errors of `codec.dumps` if it has no JSON form."""
+    """Return a list as bytes. Raises the errors of `codec.dumps` if it has no JSON form."""
     try:
         value = _with_floats(value)
     except (ResultNotJson, RecursionError):
-        pass  # descriptions of errors may have an `Address`, which the codec knows
-    return codec.dumps(value)
+        return codec.dumps(value)  # descriptions of errors may have an `Address`, which it knows
+    try:
+        return codec.dumps(value)
+    except CodecError:
+        # JSON has texts with half a surrogate pair, and more levels than the codec takes.
+        with suppress(ValueError, OverflowError):
+            return codec.dumps(msgpack.packb(value, unicode_errors=_ALL_TEXTS))
+        raise
+
+
+def loads(data: bytes) -> Any:
+    """Return the list that `dumps` was given, in its JSON form."""
+    value = codec.loads(data)
+    return msgpack.unpackb(value, unicode_errors=_ALL_TEXTS) if type(value) is bytes else value
 
 
 def _with_floats(value: Any) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -74,3 +75,21 @@ async def test_a_call_with_a_key_runs_once_whatever_its_types(serving: Any) -> N
         assert await client.call("confirm", data, idempotency_key="k") == first
     assert first["lines"] == [{"name": "tea", "size": "small"}, {"name": "cake", "size": "small"}]
     assert ran == ["tea"]
+
+
+@pytest.mark.parametrize(
+    "result",
+    [{"a\udcff": ["name\ud800", 1.5]}, json.loads("[" * 100 + "]" * 100)],
+    ids=["half a surrogate pair", "deep"],
+)
+async def test_a_result_that_only_json_can_hold_is_kept_too(result: Any) -> None:
+    @flow
+    def find() -> Any:
+        ran.append("find")
+        return result
+
+    ran.clear()
+    async with HttpServer(flows=[find]) as server, HttpClient(server.address) as client:
+        for key in (None, "k", "k"):
+            assert await client.call("/find", idempotency_key=key) == result
+    assert ran == ["find", "find"]

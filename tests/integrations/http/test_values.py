@@ -140,16 +140,19 @@ async def test_what_the_caller_has_is_not_sent_again(browser: Browser, known: st
     assert (await browser.send("POST", "/echo", 5, **sent))[:2] == (200, 5)
 
 
-@pytest.mark.parametrize(
-    ("body", "kind"),
-    [(b"[" * 200 + b"]" * 200, "application/json"), (msgpack.packb({b"bytes": 1}), MSGPACK)],
-    ids=["deep", "odd key"],
-)
+async def test_a_map_with_bytes_as_keys_gets_the_same_answer_with_a_key(browser: Browser) -> None:
+    body = msgpack.packb({b"bytes": 1})
+    plain = await browser.send("POST", "/echo", body, content_type=MSGPACK)
+    for _ in range(2):
+        kept = await browser.send("POST", "/echo", body, content_type=MSGPACK, idempotency_key="k")
+        assert kept[:2] == (200, plain[1])
+
+
 async def test_an_input_that_cannot_be_kept_with_a_key_is_no_error_of_the_server(
-    browser: Browser, body: bytes, kind: str
+    browser: Browser,
 ) -> None:
-    sent = {"content_type": kind, "idempotency_key": "k"}
-    status, problem, _ = await browser.send("POST", "/echo", body, **sent)
+    body = b"[" * 600 + b"]" * 600
+    status, problem, _ = await browser.send("POST", "/echo", body, idempotency_key="k")
     assert (status, "idempotency key" in problem["detail"]) == (422, True)
 
 
