@@ -265,6 +265,7 @@ class FlowServer:
         self._draining = True
         if not self._in_flight:
             self._idle.set()
+        left: tuple[Execution[Any], ...] = ()
         try:
             async with asyncio.timeout(timeout):
                 await self._idle.wait()
@@ -276,8 +277,9 @@ class FlowServer:
             for execution in left:
                 execution.cancel()
             await self._idle.wait()
-            return len(left)
-        return 0
+        if self._answers is not None:
+            await self._answers.wait_until_freed()
+        return len(left)
 
 
 def _refusal() -> Answer:

@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Protocol
 
 from holon_transports import codec
@@ -49,6 +49,7 @@ class StoredAnswers:
         self._keep_s = keep
         self._wait_s = STORE_WAIT_S
         self._limits: dict[asyncio.Timeout, None] = {}  # of the steps under way
+        self._freeing: dict[asyncio.Future[None], None] = {}
 
     def hurry(self) -> None:
         """Wait only briefly for the store from now on, as the server has to end."""
@@ -58,11 +59,16 @@ class StoredAnswers:
             if not limit.expired():
                 limit.reschedule(min(ends_at, limit.when() or ends_at))
 
+    async def wait_until_freed(self) -> None:
+        """Wait briefly for the keys of callers that have given up, as the server has to end."""
+        if self._freeing:
+            self.hurry()
+            await asyncio.wait(self._freeing)
+
     @asynccontextmanager
-    async def _in_time(self, timeout_s: float | None = None) -> AsyncIterator[None]:
+    async def _in_time(self) -> AsyncIterator[None]:
         """Limit a step of the store, which may be away. Raises `TimeoutError`."""
-        wait_s = self._wait_s if timeout_s is None else min(timeout_s, self._wait_s)
-        async with asyncio.timeout(wait_s) as limit:
+        async with asyncio.timeout(self._wait_s) as limit:
             self._limits[limit] = None
             try:
                 yield
@@ -79,8 +85,7 @@ class StoredAnswers:
             reason = f"it cannot be used with an idempotency key: {error}"
             return Answer(Code.INVALID_INPUT, error=FlowInputError(served.name, None, reason))
         try:
-            async with self._in_time(call.timeout):
-                record = await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
+            record = await self._taken(key, fingerprint, served, call.timeout)
         except Exception as error:  # noqa: BLE001  # whatever a store raises
             _logger.warning("an idempotency key could not be looked up: %r", error)
             away = StoreUnavailable(STORE_RETRY_S)
@@ -95,6 +100,32 @@ class StoredAnswers:
             await self._stored(key, answer)
             raise
         return await self._stored(key, answer)
+
+    async def _taken(
+        self, key: str, fingerprint: str, served: ServedFlow, timeout_s: float | None
+    ) -> Record | None:
+        """Take a key, or return its record. The store is not interrupted if the caller gives up:
+        it may have taken the key, and the call would seem lost though it has never begun.
+        """
+        taking = asyncio.ensure_future(self._take(key, fingerprint, served))
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await asyncio.shield(taking)
+        except (TimeoutError, asyncio.CancelledError):
+            freeing = asyncio.ensure_future(self._free(key, taking))
+            self._freeing[freeing] = None
+            freeing.add_done_callback(self._freeing.pop)
+            raise
+
+    async def _take(self, key: str, fingerprint: str, served: ServedFlow) -> Record | None:
+        async with self._in_time():
+            return await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
+
+    async def _free(self, key: str, taking: Awaitable[Record | None]) -> None:
+        """Free a key once it is taken. If the store does not tell, the key may be another's."""
+        with suppress(Exception):
+            if await taking is None:
+                await self._write(key, Code.OVERLOADED, b"")
 
     @asynccontextmanager
     async def _held(self, key: str) -> AsyncIterator[None]:

@@ -32,7 +32,9 @@ class Slow(MemoryStore):
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         await self._at("begin")
-        return await super().begin(key, fingerprint, hold, again=again)
+        record = await super().begin(key, fingerprint, hold, again=again)
+        await self._at("begun")
+        return record
 
     async def renew(self, key: str, hold: float) -> None:
         await self._at("renew")
@@ -61,8 +63,8 @@ class Scene:
             Catalog(work), engine, clock=self.clock, rng=random.Random(1), store=self.store
         )
 
-    def call(self, seconds: float) -> asyncio.Future[Answer]:
-        call = Call(flow="work", input=seconds, idempotency_key="key")
+    def call(self, seconds: float, timeout: float | None = None) -> asyncio.Future[Answer]:
+        call = Call(flow="work", input=seconds, idempotency_key="key", timeout=timeout)
         return asyncio.ensure_future(self.server.answer(call))
 
 
@@ -115,6 +117,53 @@ def test_no_flow_begins_once_a_drain_has_given_up_and_its_key_is_free() -> None:
         assert await scene.store.begin("key", "other", 1.0, again=False) is None
 
     play("begin", act)
+
+
+@pytest.mark.parametrize("leaves", [True, False], ids=["it leaves", "its time is over"])
+def test_a_key_that_was_taken_for_a_caller_that_gave_up_is_free_again(leaves: bool) -> None:
+    async def act(scene: Scene) -> None:
+        calling = scene.call(0, timeout=1.0)
+        await scene.store.reached.wait()
+        if leaves:
+            calling.cancel()
+        await asyncio.wait([calling])
+        assert not scene.began.is_set()
+        scene.store.goes_on.set()
+        await asyncio.sleep(60.0)
+        assert await scene.call(0) == Answer(Code.OK, "done")
+
+    play("begun", act)
+
+
+def test_a_caller_that_gave_up_does_not_free_the_key_of_another_call() -> None:
+    async def act(scene: Scene) -> None:
+        scene.store.goes_on.set()
+        first = scene.call(20)
+        await scene.began.wait()
+        scene.store.goes_on.clear()
+        assert (await scene.call(20, timeout=1.0)).code is Code.OVERLOADED
+        scene.store.goes_on.set()
+        await asyncio.sleep(1.0)
+        assert (await scene.call(20)).code is Code.KEY_IN_USE
+        assert (await first).code is Code.OK
+
+    play("begun", act)
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_a_drain_waits_briefly_for_the_key_of_a_caller_that_gave_up(answers: bool) -> None:
+    async def act(scene: Scene) -> None:
+        before = asyncio.all_tasks()
+        await scene.call(0, timeout=1.0)
+        if answers:
+            asyncio.get_running_loop().call_later(0.5, scene.store.goes_on.set)
+        await scene.server.drain(30.0)
+        assert scene.clock() < 5.0
+        assert asyncio.all_tasks() <= before
+        scene.store.goes_on.set()
+        assert (await scene.store.begin("key", "other", 1.0, again=False) is None) == answers
+
+    play("begun", act)
 
 
 def test_a_caller_that_leaves_while_its_answer_is_stored_gets_it_later() -> None:
