@@ -144,11 +144,14 @@ class Engine:
         if self._state != "new":
             raise EngineClosed(self.name, self._state)
         self._state = "starting"
+        self._start_ended = asyncio.Event()  # for servers that share the engine
         try:
             await self._start()
         except BaseException:
             self._state = "new"
             raise
+        finally:
+            self._start_ended.set()
         self._state = "running"
 
     async def _start(self) -> None:

@@ -92,6 +92,8 @@ class FlowServing(Lifecycle):
     _draining: asyncio.Lock | None = None
 
     async def _start_engine(self) -> None:
+        while self._engine._state == "starting":  # by another server, which may give up
+            await self._engine._start_ended.wait()
         if self._engine._state == "new":
             await self._engine.start()
             self._started_engine = True

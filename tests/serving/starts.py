@@ -12,7 +12,7 @@ from typing import Any
 import psutil
 import pytest
 
-from holon_actors import ConfigError
+from holon_actors import ConfigError, Engine
 from tests.support.waiting import until
 
 __all__ = ["Starts"]
@@ -64,6 +64,35 @@ class Starts:
             await until(lambda: listening() <= before)
             if was_over:
                 return
+
+    @pytest.mark.parametrize("gives_up", [False, True])
+    async def test_a_start_waits_for_an_engine_that_another_server_starts(
+        self, gives_up: bool
+    ) -> None:
+        engine = Engine()
+        first, second = (self.kind(flows=[len], engine=engine) for _ in range(2))
+        goes_on, start = asyncio.Event(), engine._start
+
+        async def start_slowly() -> None:
+            await goes_on.wait()
+            await start()
+
+        engine._start = start_slowly  # type: ignore[method-assign]
+        starts = [asyncio.ensure_future(each.start()) for each in (first, second)]
+        try:
+            await until(lambda: engine._state == "starting")
+            await turns(100)
+            assert not second.ready
+            if gives_up:
+                starts[0].cancel()
+            goes_on.set()
+            await starts[1]
+            assert engine._state == "running"
+        finally:
+            goes_on.set()
+            await asyncio.wait(starts)
+            await asyncio.gather(second.stop(), first.stop())
+        assert engine._state == "closed"
 
     async def test_a_server_that_has_ended_does_not_start_again(self) -> None:
         server = self.kind(flows=[len])
