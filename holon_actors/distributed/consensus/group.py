@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Mapping
 from pathlib import Path
@@ -112,6 +113,7 @@ class RaftGroup:
         self._member_state: MemberState | None = None
         self._ref: ActorRef[Any] | None = None
         self._open_calls: BaseClient | None = None
+        self._closing = asyncio.Lock()
 
     @staticmethod
     def client(
@@ -312,8 +314,12 @@ class RaftGroup:
 
     async def close(self) -> None:
         """Stop the member. Its log and snapshots stay in the folder. A leader first transfers its
-        leadership if another voter is active.
+        leadership if another voter is active. A second call waits for the first.
         """
+        async with self._closing:
+            await self._close()
+
+    async def _close(self) -> None:
         calls, self._open_calls = self._open_calls, None
         self.system._metric_sources.pop(self._read_metrics, None)
         try:

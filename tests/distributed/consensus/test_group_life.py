@@ -29,6 +29,7 @@ from holon_actors.storage import DiskLocked
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup
 from tests.distributed.consensus.test_group import with_group
+from tests.support.ports import free_ports
 
 ALONE = {"a": "sim://a"}
 
@@ -256,6 +257,13 @@ async def test_a_close_that_is_given_up_has_ended_the_calls_all_the_same(sim, gr
     with pytest.raises(asyncio.CancelledError):
         await closing
     assert member.status().stopped
+
+
+async def test_a_member_may_be_closed_by_several_at_once(tmp_path: Path) -> None:
+    members = {"a": f"tcp://127.0.0.1:{free_ports(1)[0]}"}
+    async with RaftGroup("a", members, Registers(), data_dir=tmp_path) as member:
+        await member.propose(["put", "k", 1], timeout=20.0)
+        await asyncio.gather(member.close(), member.close())
 
 
 def test_a_watch_of_what_has_ended_ends_at_once() -> None:
