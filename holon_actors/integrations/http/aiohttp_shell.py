@@ -32,7 +32,7 @@ def handler_of(
                 method=request.method,
                 # Below the one where it is mounted.
                 path=f"/{request.match_info['path']}" if is_routed else request.path,
-                query="" if request.method == "POST" else request.query_string,
+                query="" if request.method == "POST" else request.rel_url.raw_query_string,
                 headers=request.headers,  # which finds names in any case
                 read=read,
                 peer=request.remote or "",

@@ -10,6 +10,7 @@ import signal
 import socket
 from typing import Any
 
+import aiohttp
 import pytest
 from holon_transports import EndpointInUse
 
@@ -165,3 +166,17 @@ async def test_calls_that_come_faster_than_flows_may_run_are_told_so() -> None:
             each.cancel()
         await asyncio.wait(waiting)
         await server.stop()
+
+
+async def test_a_query_is_decoded_once() -> None:
+    @flow(pure=True)
+    def same(text: str) -> str:
+        return text
+
+    sent = "%41 is 100% + a&b=c"
+    async with (
+        HttpServer(flows=[same]) as server,
+        aiohttp.ClientSession(server.address) as web,
+        web.get("/same", params={"text": sent}) as response,
+    ):
+        assert await response.json() == sent
