@@ -18,6 +18,7 @@ Send = Callable[[dict[str, Any]], Awaitable[None]]
 Stop = Callable[[], Awaitable[None]]
 
 _GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
+_MEMBERS_MAX = 1_000  # each one costs a copy of the rest of the body
 
 
 def asgi_app(answer: Answer, limits: Limits, stop: Stop) -> Callable[..., Awaitable[None]]:
@@ -92,23 +93,19 @@ class _Exchange:
         self._limits.check_size(_length_of(self._headers))
         body = await read_within(self._limits, self._chunks())
         self._is_read.set()
+        if self._headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
+            return _unpacked(body, self._limits)
         return body
 
     async def _chunks(self) -> AsyncIterator[bytes]:
-        """Yield the parts of the body, as they were before a compression."""
-        packed = self._headers.get("content-encoding", "").lower() in ("gzip", "deflate")
-        unpacking = zlib.decompressobj(_GZIP_OR_ZLIB)
+        """Yield the parts of the body, as they come."""
         more = True
         while more:
             message = await self._receive()
             if message["type"] == "http.disconnect":
                 raise CallerLeft
             more = message.get("more_body", False)
-            chunk = message.get("body", b"")
-            try:
-                yield unpacking.decompress(chunk, self._limits.size_max + 1) if packed else chunk
-            except zlib.error as error:
-                raise ContentError(f"the body is malformed: {error}") from None
+            yield message.get("body", b"")
 
     async def _left(self, answering: asyncio.Task[None]) -> None:
         """Cancel the answer once the caller has left."""
@@ -147,6 +144,26 @@ class _Exchange:
             headers.append((b"content-length", str(length).encode()))
         start = {"type": "http.response.start", "status": response.status, "headers": headers}
         await self._send(start)
+
+
+def _unpacked(body: bytes, limits: Limits) -> bytes:
+    """Return a body as it was before its compression. Of gzip it may have several members."""
+    found = bytearray()
+    for _ in range(_MEMBERS_MAX):
+        if not body:
+            break
+        unpacking = zlib.decompressobj(_GZIP_OR_ZLIB)
+        try:
+            found += unpacking.decompress(body, limits.size_max + 1 - len(found))
+        except zlib.error as error:
+            raise ContentError(f"the body is malformed: {error}") from None
+        limits.check_size(len(found))
+        if not unpacking.eof:
+            raise ContentError("the body is malformed: its compressed data breaks off")
+        body = unpacking.unused_data
+    if body:
+        raise ContentError(f"the body has more than {_MEMBERS_MAX} compressed members")
+    return bytes(found)
 
 
 def _length_of(headers: dict[str, str]) -> int:

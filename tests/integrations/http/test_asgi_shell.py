@@ -82,6 +82,14 @@ async def test_a_compressed_body_is_unpacked_within_the_limit(server: HttpServer
     assert (await Caller(b"no gzip").call(server, headers=headers))[0] == 400
 
 
+async def test_a_flow_gets_all_of_a_compressed_body_or_nothing(server: HttpServer) -> None:
+    headers = [(b"Content-Encoding", b"gzip")]
+    member = gzip.compress(b"12")
+    assert await Caller(member * 2).call(server, headers=headers) == (200, b"1212")
+    for body in (member[:-8], member + b"3", member * 1_001):
+        assert (await Caller(body).call(server, headers=headers))[0] == 400
+
+
 async def test_a_body_that_does_not_end_is_given_up(
     server: HttpServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
