@@ -68,7 +68,8 @@ def _by_name(found: Iterable[tuple[str, str | bytes]], schemas: Schemas) -> dict
     items = {name: _schema_of_items(schema) for name, schema in schemas.items()}
     lists: dict[str, list[Any]] = {}
     for name, sent in found:
-        schema = items.get(name) or schemas.get(name) or {}
+        whole = schemas.get(name) or {}
+        schema = _resolved(items.get(name) or whole, whole.get("$defs", {}))
         value = text_value(sent, schema) if isinstance(sent, str) else sent
         lists.setdefault(name, []).append(value)
     return {
@@ -81,8 +82,19 @@ def _by_name(found: Iterable[tuple[str, str | bytes]], schemas: Schemas) -> dict
 
 def _schema_of_items(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
     """Return the schema of a list's items, or None for other types."""
+    schema = _resolved(schema, schema.get("$defs", {}))
     for kind in (schema, *schema.get("anyOf", ())):
         if kind.get("type") == "array":
             items = kind.get("items")
             return items if isinstance(items, dict) else {}
     return None
+
+
+def _resolved(schema: Mapping[str, Any], definitions: Schemas) -> Mapping[str, Any]:
+    """Return a schema with the enums and other named types that it refers to in their places."""
+    if not definitions:
+        return schema
+    if "anyOf" in schema:
+        return {"anyOf": [_resolved(each, definitions) for each in schema["anyOf"]]}
+    found = definitions.get(schema.get("$ref", "").rpartition("/")[2], {})
+    return found if "type" in found else schema

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
+from enum import Enum
 from typing import Any
 
 import msgpack
@@ -41,6 +42,15 @@ def search(name: str | None = None, ids: list[int] | None = None, most: int = 5)
     return [name, ids, most]
 
 
+class Size(Enum):
+    SMALL = "38"
+
+
+@flow(pure=True)
+def shoes(one: Size | None = None, several: list[Size] | None = None) -> list[Any]:
+    return [one, several]
+
+
 @flow
 def file_name(_: None) -> str:
     return "a\udcff"
@@ -54,7 +64,7 @@ async def lines(_: None) -> AsyncIterator[Any]:
 
 @pytest.fixture
 async def browser() -> AsyncIterator[Browser]:
-    server = HttpServer(flows=[sell, echo, search, file_name, lines])
+    server = HttpServer(flows=[sell, echo, search, shoes, file_name, lines])
     yield Browser(server)
     await server.stop()
 
@@ -96,6 +106,10 @@ async def test_a_query_is_read_by_the_types_of_the_flow(
     browser: Browser, query: str, expected: list[Any]
 ) -> None:
     assert (await browser.send("GET", f"/search?{query}"))[:2] == (200, expected)
+
+
+async def test_digits_in_a_query_are_text_for_an_enum_of_texts(browser: Browser) -> None:
+    assert (await browser.send("GET", "/shoes?one=38&several=38"))[:2] == (200, ["38", ["38"]])
 
 
 async def test_a_query_with_too_many_fields_is_refused(browser: Browser) -> None:
