@@ -16,6 +16,7 @@ from holon_actors.integrations.http.messages import ContentError
 __all__ = ["read_form", "read_query"]
 
 _FIELDS_MAX = 1_000
+_KEEP_BYTES = "surrogateescape"  # what is no UTF-8, until the type of its parameter is known
 _BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
 _DISPOSITION = re.compile(rb"^content-disposition:\s*form-data(.*)$", re.IGNORECASE | re.MULTILINE)
 _PARAMETER = re.compile(
@@ -28,7 +29,9 @@ Schemas = Mapping[str, Mapping[str, Any]]
 def read_query(query: str, schemas: Schemas) -> dict[str, Any]:
     """Return the parameters in a query."""
     try:
-        found = parse_qsl(query, keep_blank_values=True, max_num_fields=_FIELDS_MAX)
+        found = parse_qsl(
+            query, keep_blank_values=True, errors=_KEEP_BYTES, max_num_fields=_FIELDS_MAX
+        )
     except ValueError as error:
         raise ContentError(f"the query is malformed: {error}") from None
     return _by_name(found, schemas)
@@ -58,7 +61,7 @@ def _field(part: bytes, number: int) -> tuple[str, str | bytes]:
         raise ContentError(f"field {number} of the form has no name")
     # Browsers send a quotation mark in a name as %22, and nothing else in this way.
     name = said[b"name"].decode("utf-8", "replace").replace("%22", '"')
-    return name, content if b"filename" in said else content.decode("utf-8", "replace")
+    return name, content if b"filename" in said else content.decode("utf-8", _KEEP_BYTES)
 
 
 def _by_name(found: Iterable[tuple[str, str | bytes]], schemas: Schemas) -> dict[str, Any]:
@@ -67,10 +70,11 @@ def _by_name(found: Iterable[tuple[str, str | bytes]], schemas: Schemas) -> dict
     """
     items = {name: _schema_of_items(schema) for name, schema in schemas.items()}
     lists: dict[str, list[Any]] = {}
-    for name, sent in found:
+    for sent_name, sent in found:
+        name = sent_name if sent_name.isascii() else _bytes_of(sent_name).decode(errors="replace")
         whole = schemas.get(name) or {}
         schema = _resolved(items.get(name) or whole, whole.get("$defs", {}))
-        value = text_value(sent, schema) if isinstance(sent, str) else sent
+        value = _value_of(sent, schema) if isinstance(sent, str) else sent
         lists.setdefault(name, []).append(value)
     return {
         name: values[0]
@@ -78,6 +82,19 @@ def _by_name(found: Iterable[tuple[str, str | bytes]], schemas: Schemas) -> dict
         else values
         for name, values in lists.items()
     }
+
+
+def _value_of(sent: str, schema: Mapping[str, Any]) -> Any:
+    """Return the value of a field that is no file. Bytes that are no UTF-8 arrive as they are."""
+    if sent.isascii():
+        return text_value(sent, schema)
+    text = _bytes_of(sent).decode(errors="replace")
+    takes_bytes = any(kind.get("format") == "binary" for kind in (schema, *schema.get("anyOf", ())))
+    return _bytes_of(sent) if takes_bytes and text != sent else text_value(text, schema)
+
+
+def _bytes_of(text: str) -> bytes:
+    return text.encode("utf-8", _KEEP_BYTES)
 
 
 def _schema_of_items(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:

@@ -51,6 +51,11 @@ def shoes(one: Size | None = None, several: list[Size] | None = None) -> list[An
     return [one, several]
 
 
+@flow(pure=True)
+def in_hex(data: bytes, gap: str = " ") -> str:
+    return data.hex(gap)
+
+
 @flow
 def file_name(_: None) -> str:
     return "a\udcff"
@@ -64,7 +69,7 @@ async def lines(_: None) -> AsyncIterator[Any]:
 
 @pytest.fixture
 async def browser() -> AsyncIterator[Browser]:
-    server = HttpServer(flows=[sell, echo, search, shoes, file_name, lines])
+    server = HttpServer(flows=[sell, echo, search, shoes, in_hex, file_name, lines])
     yield Browser(server)
     await server.stop()
 
@@ -110,6 +115,14 @@ async def test_a_query_is_read_by_the_types_of_the_flow(
 
 async def test_digits_in_a_query_are_text_for_an_enum_of_texts(browser: Browser) -> None:
     assert (await browser.send("GET", "/shoes?one=38&several=38"))[:2] == (200, ["38", ["38"]])
+
+
+async def test_bytes_in_a_query_or_a_field_of_a_form_arrive_as_they_are(browser: Browser) -> None:
+    assert (await browser.send("GET", "/in_hex?data=%ff%00"))[1] == "ff 00"
+    body = b'--b\r\nContent-Disposition: form-data; name="data"\r\n\r\n\xff\x00\r\n--b--'
+    kind = "multipart/form-data; boundary=b"
+    assert (await browser.send("POST", "/in_hex", body, content_type=kind))[1] == "ff 00"
+    assert (await browser.send("GET", "/in_hex?data=a&%ff=1"))[0] == 422
 
 
 async def test_a_query_with_too_many_fields_is_refused(browser: Browser) -> None:
