@@ -40,6 +40,7 @@ for (const form of document.forms) form.addEventListener('submit', async event =
 def docs_page(title: str, document: dict[str, Any]) -> str:
     """Return the page as HTML."""
     sections = "".join(_section(path, each["post"]) for path, each in document["paths"].items())
+    sections += "".join(_type(*each) for each in document["components"]["schemas"].items())
     return (
         f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title>'
         f'<meta name="viewport" content="width=device-width">'
@@ -58,4 +59,12 @@ def _section(path: str, operation: dict[str, Any]) -> str:
         f'</details><form data-path="./{quote(path.lstrip("/"))}"><textarea name="body"'
         f' aria-label="{escape(label)}"></textarea><button>Call</button><pre><output></output>'
         "</pre></form></section>"
+    )
+
+
+def _type(name: str, schema: dict[str, Any]) -> str:
+    """Return a type that inputs or results refer to."""
+    return (
+        f"<details><summary><code>#/components/schemas/{escape(name)}</code></summary>"
+        f"<pre>{escape(json.dumps(schema, indent=2))}</pre></details>"
     )
