@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, fields, is_dataclass
+from functools import partial
 from typing import Any
 
 from google.protobuf import message_factory
@@ -15,7 +16,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from holon_actors.integrations.grpc.json_value import read_value, write_value
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.scalars import SCALARS
-from holon_actors.typed_values.served_values import model_values, served_plain
+from holon_actors.typed_values.served_values import model_values, served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
 __all__ = ["Form"]
@@ -38,7 +39,8 @@ class Form:
     """The fields of one type of message.
 
     `nullable` has the full names of the fields that are None if they are left out. Without it that
-    is so of all, as in replies. If the form `is_strict`, it refuses keys that no field takes.
+    is so of all, as in replies. If the form `is_strict`, as for the requests of a client, it
+    refuses keys that no field takes, and bytes that a server would read as other bytes.
     """
 
     def __init__(
@@ -58,7 +60,10 @@ class Form:
             form = known.get(part.full_name)
             return form or Form(part, nullable, is_strict=is_strict, known=known)
 
-        self._fields = {field.name: _field(field, nullable, form_of) for field in described.fields}
+        fill_value = partial(_fill_value, with_bytes if is_strict else served_plain)
+        self._fields = {
+            field.name: _field(field, nullable, form_of, fill_value) for field in described.fields
+        }
 
     # --- reading ---
 
@@ -123,7 +128,7 @@ class Form:
         elif field.many == "map":
             _add_entries(field, getattr(message, name), value)
         elif field.fill is not None:
-            if value is not None or field.fill is _fill_value:
+            if value is not None or field.read is read_value:
                 part = getattr(message, name)
                 part.SetInParent()
                 field.fill(part, value)
@@ -144,7 +149,10 @@ def _is_repeated(field: FieldDescriptor) -> bool:
 
 
 def _field(
-    field: FieldDescriptor, nullable: Container[str] | None, form_of: Callable[[Descriptor], Form]
+    field: FieldDescriptor,
+    nullable: Container[str] | None,
+    form_of: Callable[[Descriptor], Form],
+    fill_value: Callable[[Any, Any], None],
 ) -> _Field:
     """Return how to read and write a field."""
     name, many, inner = field.name, "list" if _is_repeated(field) else "", field
@@ -157,7 +165,7 @@ def _field(
         return _Field(name, many, is_nullable, None, exact, convert, None)
     if described.full_name == _VALUE:
         is_nullable = nullable is None  # null is a value of its own
-        return _Field(name, many, is_nullable, read_value, None, plain, _fill_value)
+        return _Field(name, many, is_nullable, read_value, None, plain, fill_value)
     form = form_of(described)
     return _Field(name, many, is_nullable, form.read, None, plain, form.fill)
 
@@ -169,9 +177,9 @@ def _read_many(field: _Field, found: Any) -> Any:
     return list(found) if read is None else [read(item) for item in found]
 
 
-def _fill_value(message: Any, value: Any) -> None:
+def _fill_value(as_json: Callable[[Any], Any], message: Any, value: Any) -> None:
     try:
-        write_value(message, served_plain(value))
+        write_value(message, as_json(value))
     except UnicodeEncodeError:
         raise Misfit("a text has half a surrogate pair in it") from None
 

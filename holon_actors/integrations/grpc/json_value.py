@@ -49,7 +49,17 @@ def write_value(message: Any, value: Any) -> None:
             message.list_value.SetInParent()
             for item in value:
                 write_value(message.list_value.values.add(), item)
+        case bytes():
+            message.string_value = _text_of(value)
         case _:
             message.struct_value.SetInParent()
             for key, item in value.items():
                 write_value(message.struct_value.fields[key], item)
+
+
+def _text_of(data: bytes) -> str:
+    """Return the text that a parameter of type `bytes` reads as these bytes."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        raise Misfit("this field takes JSON values, in which bytes have to be UTF-8") from None

@@ -173,6 +173,17 @@ async def test_input_that_does_not_fit_is_refused_with_its_place(
         assert caught.value.code is Code.INVALID_INPUT
 
 
+async def test_bytes_within_a_json_value_arrive_as_they_are_or_are_refused() -> None:
+    @flow
+    def joined(parts: list[bytes] | None) -> bytes:
+        return b"".join(parts or ())
+
+    async with GrpcServer(flows=[joined]) as server, GrpcClient(server.address) as client:
+        assert await client.call("joined", [b"te", b"\xc3\xa4"]) == b"te\xc3\xa4"
+        with pytest.raises(GrpcCallError, match="bytes have to be UTF-8"):
+            await client.call("joined", [b"\xff"])
+
+
 async def test_a_result_that_the_reply_cannot_hold_is_a_failure_that_says_so() -> None:
     @flow
     def large() -> int:
