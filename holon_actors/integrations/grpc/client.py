@@ -108,6 +108,9 @@ class GrpcClient(ClosedByBlock):
     def _metadata(self, key: str | None) -> list[tuple[str, str]]:
         metadata = [*self._service.metadata]
         if key is not None:
+            if not (key.isascii() and key.isprintable()):  # metadata has room for nothing else
+                text = f"an idempotency-key has printable characters of ASCII, got {key!r}"
+                raise GrpcCallError(text, Code.INVALID_INPUT)
             metadata.append(("idempotency-key", key))
         trace = current_trace.get()
         if trace is not None:

@@ -222,6 +222,11 @@ async def test_an_idempotency_key_has_a_length(client: GrpcClient, key: str) -> 
         await client.call("zeros", 1, idempotency_key=key)
 
 
+async def test_a_key_that_metadata_cannot_hold_is_an_error_of_the_call(client: GrpcClient) -> None:
+    with pytest.raises(GrpcCallError, match="printable characters of ASCII"):
+        await client.call("zeros", 1, idempotency_key="müller-1")
+
+
 async def test_stock_clients_find_every_service_and_the_health_of_each(server: GrpcServer) -> None:
     def described() -> list[str]:
         with grpc.insecure_channel(server.address) as channel:
