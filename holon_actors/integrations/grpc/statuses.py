@@ -58,7 +58,7 @@ def status_of(answer: Answer, flow: str) -> Any:
         text = str(error or answer.code.value)
     status = status_pb2.Status(code=_CODES[answer.code], message=_short(text))
     _add(status, error_details_pb2.ErrorInfo(reason=answer.code.value, domain=_DOMAIN))
-    if isinstance(error, FlowInputError):
+    if answer.code is Code.INVALID_INPUT and isinstance(error, FlowInputError):
         violation = error_details_pb2.BadRequest.FieldViolation(
             field=_short(error.parameter or ""), description=_short(error.reason)
         )

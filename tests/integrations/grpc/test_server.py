@@ -16,6 +16,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
 )
 
 from holon_actors import Engine, HolonError, flow
+from holon_actors.flows import coerce_input
 from holon_actors.integrations.grpc import (
     GrpcCallError,
     GrpcCallTimeout,
@@ -225,6 +226,22 @@ async def test_an_idempotency_key_has_a_length(client: GrpcClient, key: str) -> 
 async def test_a_key_that_metadata_cannot_hold_is_an_error_of_the_call(client: GrpcClient) -> None:
     with pytest.raises(GrpcCallError, match="printable characters of ASCII"):
         await client.call("zeros", 1, idempotency_key="müller-1")
+
+
+async def test_wrong_input_of_a_flow_that_another_one_calls_stays_inside() -> None:
+    @flow
+    def inner(number: int) -> int:
+        return number
+
+    @flow
+    def outer() -> Any:
+        return coerce_input(inner, "secret")
+
+    async with GrpcServer(flows=[outer]) as server, grpc.aio.insecure_channel(server.address) as to:
+        with pytest.raises(grpc.aio.AioRpcError) as caught:
+            await to.unary_unary("/holon.Flows/outer")(b"")
+    assert caught.value.code() is grpc.StatusCode.UNKNOWN
+    assert b"secret" not in caught.value.trailing_metadata()["grpc-status-details-bin"]
 
 
 async def test_stock_clients_find_every_service_and_the_health_of_each(server: GrpcServer) -> None:
