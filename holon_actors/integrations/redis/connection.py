@@ -14,6 +14,7 @@ __all__ = ["connect", "disconnect", "error_kinds"]
 
 ANSWER_S = 10.0  # also of reads that wait for entries, which are asked to wait for less
 TRIES = 3
+CONNECTIONS_MAX = 2**31  # each call under way has one, and a pool that is full refuses the next
 SENTINEL_PORT = 26379
 
 
@@ -36,6 +37,7 @@ def connect(url: str, what: str) -> Redis:
     options: dict[str, Any] = {
         "socket_timeout": ANSWER_S,
         "socket_connect_timeout": ANSWER_S,
+        "max_connections": CONNECTIONS_MAX,
         "retry": Retry(FullJitterBackoff(cap=1.0, base=0.05), TRIES),
     }
     try:
