@@ -40,6 +40,7 @@ def connect(url: str, what: str) -> Redis:
         "max_connections": CONNECTIONS_MAX,
         "retry": Retry(FullJitterBackoff(cap=1.0, base=0.05), TRIES),
     }
+    url = _for_bytes(url)
     try:
         if url.startswith(("redis+cluster://", "rediss+cluster://")):
             plain = url.replace("+cluster", "", 1)
@@ -49,6 +50,13 @@ def connect(url: str, what: str) -> Redis:
         return redis.Redis.from_url(url, **options)
     except ValueError as error:
         raise ConfigError(f"{what}: {_without_password(url)}: {error}") from None
+
+
+def _for_bytes(url: str) -> str:
+    """Return an address without `decode_responses`, which it may have for other clients."""
+    place, _, query = url.partition("?")
+    kept = "&".join(each for each in query.split("&") if not each.startswith("decode_responses="))
+    return f"{place}?{kept}" if kept else place
 
 
 def _by_sentinel(url: str, options: dict[str, Any]) -> Redis:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from holon_actors import Actor, ActorSystem, flow
 from holon_actors.integrations.redis import RedisPubSub, RedisStore
 
@@ -32,3 +34,12 @@ async def test_any_number_of_actors_may_subscribe(redis_url: str) -> None:
         for _ in range(MANY):
             await channels.subscribe("crowded", system.spawn(Deaf))
         assert await channels.publish("crowded", 1) == MANY
+
+
+@pytest.mark.parametrize("query", ["decode_responses=True", "decode_responses=1&client_name=x"])
+async def test_an_address_that_asks_other_clients_for_text_works(
+    redis_url: str, query: str
+) -> None:
+    async with RedisStore(f"{redis_url}?{query}", prefix="text") as store:
+        cached = double.memoize(ttl=60.0, store=store)
+        assert [await cached(1), await cached(1)] == [2, 2]
