@@ -11,7 +11,8 @@ from types import TracebackType
 from holon_actors.errors import HolonError
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis.connection import connect, disconnect
-from holon_actors.integrations.redis.scripts import LOCK, RENEW, UNLOCK
+from holon_actors.integrations.redis.freeing import free
+from holon_actors.integrations.redis.scripts import LOCK, RENEW
 from holon_actors.runtime.options import check_seconds
 
 __all__ = ["LockLost", "RedisLock"]
@@ -64,7 +65,12 @@ class RedisLock:
         clock = asyncio.get_running_loop().time
         while True:
             asked_at = clock()
-            if token := await take(self._keys, (self._owner, self._ttl_ms)):
+            try:
+                token = await take(self._keys, (self._owner, self._ttl_ms))
+            except asyncio.CancelledError:  # the server may have given it
+                await free(self._client, self._keys[0], self._owner)
+                raise
+            if token:
                 if clock() < asked_at + self._ttl_ms / 1000:
                     return int(token), asked_at
                 _logger.warning("%s is taken again: Redis took longer than ttl", self._keys[0])
@@ -113,12 +119,15 @@ class RedisLock:
                 assert task is not None
                 task.uncancel()
                 raise LockLost(f"{self._keys[0]} ran out") from error
-            await self._client.register_script(UNLOCK)(self._keys[:1], [self._owner])
         finally:
-            await self._end_turn()
+            await self._end_turn(frees=not is_lost)
 
-    async def _end_turn(self) -> None:
+    async def _end_turn(self, *, frees: bool = False) -> None:
         try:
-            await disconnect(self._client)
+            if frees:
+                await free(self._client, self._keys[0], self._owner)
         finally:
-            self._turn.release()
+            try:
+                await disconnect(self._client)
+            finally:
+                self._turn.release()

@@ -13,6 +13,7 @@ from holon_transports.codec import dumps, loads
 
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.redis.connection import connect, disconnect
+from holon_actors.integrations.redis.freeing import free
 from holon_actors.integrations.redis.scripts import (
     BEGIN_KEY,
     FINISH_KEY,
@@ -20,7 +21,6 @@ from holon_actors.integrations.redis.scripts import (
     RENEW,
     RENEW_KEY,
     TAKE,
-    UNLOCK,
 )
 from holon_actors.serving import Record
 
@@ -47,7 +47,6 @@ class RedisStore(ClosedByBlock):
         self._prefix = prefix
         self._id = secrets.token_hex(8)
         self._renew = client.register_script(RENEW)
-        self._unlock = client.register_script(UNLOCK)
         self._take = client.register_script(TAKE)
         self._begin = client.register_script(BEGIN_KEY)
         self._renew_key = client.register_script(RENEW_KEY)
@@ -68,7 +67,7 @@ class RedisStore(ClosedByBlock):
         key = f"{self._prefix}:result:{{{name}:{digest}}}"
         lock, owner = f"{key}:lock", secrets.token_hex(8)
         while (known := await self._client.get(key)) is None:
-            if not await self._client.set(lock, owner, nx=True, px=int(1000 * HOLD_S)):
+            if not await self._locked(lock, owner):
                 await asyncio.sleep(LOOK_S)
                 continue
             try:
@@ -80,8 +79,16 @@ class RedisStore(ClosedByBlock):
                 await self._client.set(key, dumps(result), px=expires_ms)
                 return result
             finally:
-                await self._unlock([lock], [owner])
+                await free(self._client, lock, owner)
         return loads(bytes(known))  # type: ignore[arg-type]  # no text was asked for
+
+    async def _locked(self, lock: str, owner: str) -> bool:
+        """Take the lock of a result, unless somebody has it."""
+        try:
+            return bool(await self._client.set(lock, owner, nx=True, px=int(1000 * HOLD_S)))
+        except asyncio.CancelledError:  # the server may have given it
+            await free(self._client, lock, owner)
+            raise
 
     async def _held(self, lock: str, owner: str, work: Awaitable[Any]) -> Any:
         """Await a result, and hold the lock meanwhile."""
