@@ -8,7 +8,7 @@ import os
 import secrets
 from types import TracebackType
 
-from holon_actors.errors import HolonError
+from holon_actors.errors import ConfigError, HolonError
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.freeing import free
@@ -47,7 +47,9 @@ class RedisLock:
         self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
 
     async def __aenter__(self) -> int:
-        """Wait for the lock."""
+        """Wait for the lock. Raises `ConfigError` if this task has it already."""
+        if self._user is asyncio.current_task():  # it would wait for itself, and renew for ever
+            raise ConfigError(f"{self._keys[0]} is held by this task, which cannot enter it again")
         await self._turn.acquire()
         try:
             token, asked_at = await self._take()

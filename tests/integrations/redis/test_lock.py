@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from redis.asyncio import Redis
 
+from holon_actors import ConfigError
 from holon_actors.integrations.redis import LockLost, RedisLock
 from holon_actors.integrations.redis.scripts import LOCK, RENEW
 from tests.support.virtual_time import run_virtual
@@ -90,3 +91,14 @@ def test_a_client_that_overlooks_a_cancellation_does_not_delay_the_news_of_a_los
     server = Server(monkeypatch)
     server.swallows, server.fails_after_s = True, 100.0
     lose_lock(server)
+
+
+def test_a_task_that_enters_its_lock_again_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def work() -> None:
+        lock = RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S)
+        async with lock:
+            with pytest.raises(ConfigError, match="held by this task"):
+                await lock.__aenter__()
+
+    Server(monkeypatch)
+    run_virtual(work())
