@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import logging
 import os
 import secrets
 from collections.abc import Awaitable, Callable
@@ -29,6 +30,8 @@ __all__ = ["RedisStore"]
 HOLD_S = 10.0  # of a result that somebody computes; it is renewed while that goes on
 LOOK_S = 0.05  # between two looks at a result that somebody else computes
 LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown
+
+_logger = logging.getLogger("holon_actors")
 
 
 class RedisStore(ClosedByBlock):
@@ -95,7 +98,10 @@ class RedisStore(ClosedByBlock):
         task = asyncio.ensure_future(work)
         try:
             while not (await asyncio.wait([task], timeout=HOLD_S / 3))[0]:
-                await self._renew([lock], [owner, int(1000 * HOLD_S)])
+                try:
+                    await self._renew([lock], [owner, int(1000 * HOLD_S)])
+                except Exception as error:  # noqa: BLE001  # another replica computes it too, at worst
+                    _logger.warning("%s could not be renewed: %r", lock, error)
             return task.result()
         finally:
             task.cancel()

@@ -10,7 +10,8 @@ from redis.asyncio import Redis
 
 from holon_actors import flow
 from holon_actors.integrations.redis import RedisLock, RedisStore
-from holon_actors.integrations.redis.scripts import LOCK, UNLOCK
+from holon_actors.integrations.redis import store as stores
+from holon_actors.integrations.redis.scripts import LOCK, RENEW, UNLOCK
 
 
 @flow(pure=True)
@@ -88,3 +89,23 @@ async def test_a_lock_that_cannot_be_freed_does_not_hide_what_became_of_the_work
     async with RedisStore(redis_url, prefix="kept") as store:
         assert await double.memoize(ttl=60.0, store=store)(1) == 2
     assert "{kept}:lock could not be freed" in caplog.text
+
+
+async def test_a_slow_result_is_computed_to_its_end_though_its_lock_could_not_be_renewed(
+    redis_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    has_failed = asyncio.Event()
+
+    async def fail(*_: object) -> None:
+        has_failed.set()
+        raise ConnectionError
+
+    @flow(pure=True)
+    async def slow(x: int) -> int:
+        await has_failed.wait()
+        return x
+
+    replace_script(monkeypatch, RENEW, fail)
+    monkeypatch.setattr(stores, "HOLD_S", 0.003)
+    async with RedisStore(redis_url, prefix="slow") as store:
+        assert await slow.memoize(ttl=60.0, store=store)(1) == 1
