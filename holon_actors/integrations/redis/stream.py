@@ -17,6 +17,7 @@ __all__ = ["Entry", "Fields", "GroupReader", "retry_stream"]
 _HELD_MAX = 10_000
 _LONG_MS = 10**9
 _FIRST = b"0-0"
+_TRIMMED = "%d entries were trimmed away before the flow ran on them"
 
 _logger = logging.getLogger("holon_actors")
 
@@ -82,10 +83,12 @@ class GroupReader:
         for stream in self.streams:
             after: Any = _FIRST
             while len(found) < count:
-                after, entries, *_ = await self.client.xautoclaim(
+                after, entries, *gone = await self.client.xautoclaim(
                     stream, self.group, self.consumer, idle_ms, after, count - len(found)
                 )
                 found += [(stream, each, fields) for each, fields in entries]
+                if gone and gone[0]:  # Redis 7 and later forget them by this command
+                    _logger.warning(_TRIMMED, len(gone[0]))
                 if after == _FIRST:
                     break
         return await self._counted(found)
@@ -95,7 +98,7 @@ class GroupReader:
         cannot. Entries that were trimmed away have no fields any more: nobody can work on them.
         """
         if gone := [Entry(stream, each, {}, 0) for stream, each, fields in found if not fields]:
-            _logger.warning("%d entries were trimmed away before the flow ran on them", len(gone))
+            _logger.warning(_TRIMMED, len(gone))
             await self.acknowledge(gone)
             found = [each for each in found if each[2]]
         if not found:
@@ -112,12 +115,13 @@ class GroupReader:
 
     async def deliver_again(self, entry: Entry) -> bool:
         """Count another attempt at an entry. Returns False if it is another consumer's by now."""
-        pending = await self.client.xpending_range(
-            entry.stream, self.group, entry.id, entry.id, 1, self.consumer
-        )
-        if pending:
-            await self.client.xclaim(entry.stream, self.group, self.consumer, 0, [entry.id])
-        return bool(pending)
+        pending = await self.client.xpending_range(entry.stream, self.group, entry.id, entry.id, 1)
+        if not pending:  # it is done, or was trimmed away: then this is the only copy of it
+            return not await self.client.xrange(entry.stream, entry.id, entry.id)
+        if pending[0]["consumer"] != self.consumer.encode():
+            return False
+        await self.client.xclaim(entry.stream, self.group, self.consumer, 0, [entry.id])
+        return True
 
     async def keep(self, entries: Iterable[Entry]) -> None:
         """Let nobody take over entries that are still worked on."""

@@ -217,3 +217,42 @@ async def test_a_drain_and_the_stop_after_it_take_back_one_attempt_and_not_two(
         assert await found.drain(0.0) == 1
     (entry,) = await client.xpending_range("back", "g", "-", "+", 1)
     assert entry["times_delivered"] == 1
+
+
+async def test_an_entry_that_is_trimmed_away_between_its_attempts_still_becomes_a_letter(
+    client: Redis, redis_url: str
+) -> None:
+    @flow
+    async def trim(x: int) -> None:
+        await client.xtrim("cut", maxlen=0, approximate=False)
+        raise ValueError(x)
+
+    await add(client, "cut", 1)
+    async with consumer(redis_url, "cut", flow=trim, max_attempts=3) as found:
+        await until(lambda: found.counts["dead"])
+    (letter,) = await letters(client, "cut")
+    assert (letter[b"data"], letter[b"deliveries"]) == (b"1", b"3")
+
+
+async def test_an_entry_that_another_consumer_has_or_has_done_gets_no_further_attempt(
+    client: Redis,
+) -> None:
+    await add(client, "moved", 1)
+    reader = GroupReader(client, ["moved"], "g", "me")
+    await reader.create_groups()
+    (entry,) = await reader.read_new(1, 1)
+    await client.xclaim("moved", "g", "other", 0, [entry.id])
+    assert not await reader.deliver_again(entry)
+    await client.xack("moved", "g", entry.id)
+    assert not await reader.deliver_again(entry)
+
+
+async def test_entries_of_a_dead_consumer_that_were_trimmed_away_are_logged(
+    client: Redis, caplog: pytest.LogCaptureFixture
+) -> None:
+    await add(client, "lost", 1, 2)
+    await client.xgroup_create("lost", "g", id="0")
+    await client.xreadgroup("g", "dead", {"lost": ">"})
+    await client.xtrim("lost", maxlen=0, approximate=False)
+    assert await GroupReader(client, ["lost"], "g", "me").claim(10, 0) == []
+    assert "2 entries were trimmed away" in caplog.text
