@@ -68,20 +68,23 @@ def command(
         raise click.UsageError(f"expected {', '.join(VERBS[:-1])} or {VERBS[-1]}, not {verb!r}")
     place = place_of(kafka, redis, topic, stream, group)
 
-    async def ask() -> str:
+    async def ask(ids: Sequence[str], *, acts: bool) -> Sequence[DeadLetter]:
         async with (
             time_limit("the dead letters", timeout),
             _letters_of(place, dlq, kafka_client) as letters,
         ):
             found = await _wanted(letters, verb, ids, limit)
-            if verb in _DONE and not dry_run and found:
-                _confirm(verb, found, yes=yes or as_json)
+            if acts and found:
                 await (letters.drop if verb == "drop" else letters.replay)(found)
-            return _report(verb, found, as_json=as_json, dry_run=dry_run)
+            return found
 
-    text = run_interruptible(ask())
-    if text:
-        click.echo(text)
+    acts = verb in _DONE and not dry_run
+    confirms = acts and verb == "drop" and not (yes or as_json) and _is_terminal()
+    found = run_interruptible(ask(ids, acts=acts and not confirms))
+    if confirms and found:  # between two runs: within one, Ctrl-C would not end the question
+        click.confirm(f"drop {_counted(len(found))}?", abort=True, err=True)
+        found = run_interruptible(ask([letter.id for letter in found], acts=True))
+    click.echo(_report(verb, found, as_json=as_json, dry_run=dry_run))
 
 
 async def _wanted(
@@ -113,10 +116,8 @@ def _letters_of(place: Place, dlq: str, kafka_client: str | None) -> DeadLetters
     return RedisDeadLetters(url=place.redis, stream=place.name, group=place.group, dlq=dlq)
 
 
-def _confirm(verb: str, found: Sequence[DeadLetter], *, yes: bool) -> None:
-    """Ask on a terminal before letters are gone for good."""
-    if verb == "drop" and not yes and sys.stdin.isatty() and sys.stderr.isatty():
-        click.confirm(f"drop {_counted(len(found))}?", abort=True, err=True)
+def _is_terminal() -> bool:
+    return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def _report(verb: str, found: Sequence[DeadLetter], *, as_json: bool, dry_run: bool) -> str:

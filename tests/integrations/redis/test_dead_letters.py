@@ -3,6 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import pty
+import signal
+import subprocess
+import sys
 from collections import Counter
 from typing import Any
 
@@ -115,3 +120,35 @@ async def test_fields_named_like_those_of_a_letter_survive_two_failures(
         await until(lambda: consumer.counts["done"])
     ((_, result),) = await client.xrange("clash.out")
     assert {name.decode(): value.decode() for name, value in result.items()} == {"data": "1", **own}
+
+
+def drop_on_a_terminal(place: list[str], answer: bytes, number: signal.Signals | None) -> int:
+    """Return the exit code after the question has got a signal, if any, and then an answer."""
+    ours, theirs = pty.openpty()
+    command = [sys.executable, "-m", "holon_actors.cli", "dlq", "drop", *place]
+    with (
+        open(ours, "r+b", buffering=0) as terminal,  # noqa: PTH123  # no path
+        subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs) as process,
+    ):
+        os.close(theirs)
+        shown = b""
+        while b"drop 1 dead letter?" not in shown:
+            shown += terminal.read(1000)
+        if number is not None:
+            process.send_signal(number)
+        terminal.write(answer)
+        return process.wait()
+
+
+@pytest.mark.parametrize(
+    ("number", "answer", "left"),
+    [(None, b"y\n", 0), (None, b"n\n", 1), (signal.SIGTERM, b"y\n", 1)],
+)
+async def test_letters_are_dropped_on_a_terminal_only_after_a_yes_that_no_signal_came_before(
+    client: Redis, redis_url: str, number: signal.Signals | None, answer: bytes, left: int
+) -> None:
+    await client.delete("asked.dead")
+    await client.xadd("asked.dead", {"data": "1", "source": "asked", "group": "a"})
+    place = ["--redis", redis_url, "--stream", "asked", "--group", "a", "--dlq", "asked.dead"]
+    code = await asyncio.to_thread(drop_on_a_terminal, place, answer, number)
+    assert (bool(code), await client.xlen("asked.dead")) == (bool(left), left)
