@@ -1,0 +1,18 @@
+"""The retry topic of a group, with a real broker."""
+
+from __future__ import annotations
+
+import pytest
+
+from holon_actors import ConfigError
+from holon_actors.integrations.kafka import KafkaRunner
+from tests.integrations.kafka.conftest import Topics
+
+pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
+
+
+async def test_a_retry_topic_that_the_broker_refuses_is_named(topics: Topics) -> None:
+    place = {"bootstrap": topics.bootstrap, "topic": await topics.new(), "group": "no topic:name"}
+    with pytest.raises(ConfigError, match=r"no topic:name\.retry.*InvalidTopic"):
+        async with KafkaRunner(flow=str, **place):
+            pass
