@@ -10,6 +10,7 @@ from holon_actors.integrations.consuming.letters import DeadLetter, NotTheOldest
 from holon_actors.integrations.kafka.clients import Clients, checked_settings, made
 from holon_actors.integrations.kafka.letters import LETTER_HEADERS, retry_topic, texts_of
 from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+from holon_actors.integrations.kafka.topics import Topics
 
 __all__ = ["KafkaDeadLetters"]
 
@@ -62,7 +63,8 @@ class KafkaDeadLetters:
         async for record in self._records(self._letters):
             if self._is_own(record):
                 mark = self._mark(record)
-                found.append(_letter(record, is_replayed=mark in replayed))
+                marks = mark, mark.rpartition(b"@")[0]  # earlier versions wrote no time
+                found.append(_letter(record, is_replayed=not replayed.isdisjoint(marks)))
         found.sort(key=lambda letter: letter.time)
         return found[:limit]
 
@@ -73,7 +75,8 @@ class KafkaDeadLetters:
         return is_group and headers.get("holon-topic") in sources
 
     def _mark(self, record: Any) -> bytes:
-        return f"{self._letters}/{record.partition}:{record.offset}".encode()
+        """With the time, as the offsets of a topic that is made anew begin at 0 again."""
+        return f"{self._letters}/{record.partition}:{record.offset}@{record.timestamp}".encode()
 
     async def _records(self, topic: str) -> AsyncIterator[Any]:
         """Yield all records that are there now."""
@@ -102,6 +105,10 @@ class KafkaDeadLetters:
 
     async def replay(self, letters: Sequence[DeadLetter]) -> None:
         """See `DeadLetters`."""
+        admin = self._clients.admin
+        if self._retries not in await admin.list_topics():  # a producer would wait for it
+            topics = Topics(self._topic, self._group, None, None)
+            await topics.prepare(admin, self._settings["bootstrap_servers"])
         wanted = {letter.id for letter in letters}
         async for record in self._records(self._letters):
             if f"{record.partition}:{record.offset}" not in wanted:

@@ -67,6 +67,12 @@ class Topics:
             while not {*names} <= {*await admin.list_topics()}:  # noqa: ASYNC110  # nobody tells
                 await asyncio.sleep(0.01)
 
+    async def delete(self, name: str) -> None:
+        async with self._admin() as admin:
+            await admin.delete_topics([name])
+            while name in await admin.list_topics():  # noqa: ASYNC110  # nobody tells
+                await asyncio.sleep(0.01)
+
     async def new(self, partitions: int = 2) -> str:
         """Make a topic that nobody else has."""
         name = f"topic-{uuid4().hex[:12]}"

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
 from typing import Any
 from uuid import uuid4
 
 import pytest
+from aiokafka import AIOKafkaProducer
 from click.testing import CliRunner
 
 from holon_actors import flow
 from holon_actors.cli.main import cli
-from holon_actors.integrations.kafka import KafkaRunner
+from holon_actors.integrations.kafka import KafkaDeadLetters, KafkaRunner
 from tests.integrations.dead_letters import dlq, listed
 from tests.integrations.kafka.conftest import Topics
 from tests.support.waiting import until
@@ -60,3 +62,53 @@ async def test_letters_are_listed_given_back_to_their_group_alone_and_dropped(
     assert "Kafka deletes from the oldest letter on" in refused.output
     await asyncio.to_thread(dlq, "drop", place, "--limit", "2")
     assert await asyncio.to_thread(listed, place) == [("2", False)]
+
+
+async def with_letters(topics: Topics, *times_ms: int) -> dict[str, Any]:
+    """Return a new place with letters."""
+    topic, dead = await topics.new(1), await topics.new(1)
+    place = {"bootstrap": topics.bootstrap, "topic": topic, "group": "g", "dlq": dead}
+    await add_letters(place, *times_ms)
+    return place
+
+
+async def add_letters(place: dict[str, Any], *times_ms: int) -> None:
+    """Write letters of these times, with their numbers as values."""
+    headers = [("holon-topic", place["topic"].encode()), ("holon-group", b"g")]
+    async with AIOKafkaProducer(bootstrap_servers=place["bootstrap"]) as producer:
+        for number, time_ms in enumerate(times_ms):
+            await producer.send(place["dlq"], b"%d" % number, timestamp_ms=time_ms, headers=headers)
+
+
+def now_ms() -> int:
+    return int(1000 * time.time())
+
+
+async def test_letters_are_given_back_though_their_retry_topic_is_missing(topics: Topics) -> None:
+    async with KafkaDeadLetters(**await with_letters(topics, now_ms())) as letters:
+        await letters.replay(await letters.read())
+        assert [letter.replayed for letter in await letters.read()] == [True]
+
+
+async def test_letters_of_a_topic_that_was_made_anew_have_not_been_given_back(
+    topics: Topics,
+) -> None:
+    first_ms = now_ms()
+    place = await with_letters(topics, first_ms)
+    async with KafkaDeadLetters(**place) as letters:
+        await letters.replay(await letters.read())
+    await topics.delete(place["dlq"])
+    await topics.make(place["dlq"], partitions=1)
+    await add_letters(place, first_ms + 1)
+    async with KafkaDeadLetters(**place) as letters:
+        assert [letter.replayed for letter in await letters.read()] == [False]
+
+
+async def test_a_letter_that_an_earlier_version_has_given_back_stays_marked(topics: Topics) -> None:
+    place = await with_letters(topics, now_ms(), now_ms())
+    retry, mark = f"{place['topic']}.g.retry", f"{place['dlq']}/0:1".encode()
+    await topics.make(retry)
+    async with AIOKafkaProducer(bootstrap_servers=topics.bootstrap) as producer:
+        await producer.send(retry, b"1", headers=[("holon-letter", mark)])
+    async with KafkaDeadLetters(**place) as letters:
+        assert [letter.replayed for letter in await letters.read()] == [False, True]
