@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Self
 
@@ -59,14 +60,15 @@ class KafkaDeadLetters:
         replayed = {
             dict(record.headers).get(_MARK) async for record in self._records(self._retries)
         }
-        found = []
+        found: dict[int, list[DeadLetter]] = {}
         async for record in self._records(self._letters):
             if self._is_own(record):
                 mark = self._mark(record)
                 marks = mark, mark.rpartition(b"@")[0]  # earlier versions wrote no time
-                found.append(_letter(record, is_replayed=not replayed.isdisjoint(marks)))
-        found.sort(key=lambda letter: letter.time)
-        return found[:limit]
+                letter = _letter(record, is_replayed=not replayed.isdisjoint(marks))
+                found.setdefault(record.partition, []).append(letter)
+        # A partition keeps its order, which `drop` needs, though its writers have several clocks.
+        return list(heapq.merge(*found.values(), key=lambda letter: letter.time))[:limit]
 
     def _is_own(self, record: Any) -> bool:
         headers = dict(record.headers)

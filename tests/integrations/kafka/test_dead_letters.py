@@ -112,3 +112,12 @@ async def test_a_letter_that_an_earlier_version_has_given_back_stays_marked(topi
         await producer.send(retry, b"1", headers=[("holon-letter", mark)])
     async with KafkaDeadLetters(**place) as letters:
         assert [letter.replayed for letter in await letters.read()] == [False, True]
+
+
+async def test_the_oldest_letter_can_be_dropped_though_the_next_has_an_earlier_time(
+    topics: Topics,
+) -> None:
+    first_ms = now_ms()
+    async with KafkaDeadLetters(**await with_letters(topics, first_ms, first_ms - 5)) as letters:
+        await letters.drop(await letters.read(1))
+        assert [letter.content for letter in await letters.read()] == [b"1"]
