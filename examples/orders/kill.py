@@ -13,6 +13,10 @@ import time
 
 from run import PARTS
 
+print("waiting for the shop", flush=True)
+while not PARTS.exists():  # its servers take a while
+    time.sleep(0.1)
+
 for _ in range(int(sys.argv[1])) if len(sys.argv) > 1 else itertools.count():
     time.sleep(1.0)
     try:

@@ -8,6 +8,7 @@ until all have come, 100 by default: `run.py 1000` takes longer.
 import asyncio
 import json
 import os
+import signal
 import socket
 import sys
 import tempfile
@@ -80,6 +81,7 @@ async def place(shop: HttpClient, desk: GrpcClient, number: int) -> float:
 
 
 async def main(count: int) -> None:
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
     async with services(), AsyncExitStack() as stack:
         admin = AIOKafkaAdminClient(bootstrap_servers=os.environ["HOLON_KAFKA_BOOTSTRAP"])
         await admin.start()
@@ -124,4 +126,7 @@ async def main(count: int) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main(int(sys.argv[1]) if len(sys.argv) > 1 else 100))
+    try:
+        asyncio.run(main(int(sys.argv[1]) if len(sys.argv) > 1 else 100))
+    except (asyncio.CancelledError, KeyboardInterrupt):
+        sys.exit("the shop has closed early")
