@@ -93,10 +93,10 @@ def problem_of(
             detail = f"flow {flow!r} was cancelled"
         case _:
             detail = str(error)
-    if isinstance(error, FlowInputError):
+    if code is Code.INVALID_INPUT and isinstance(error, FlowInputError):
         more["errors"] = _misfits(error, is_named=is_named)
     # What holds the call up is not how busy the server is, but how often its flows may run.
-    by_rate = isinstance(error, EngineOverloaded) and error.by_rate
+    by_rate = code is Code.OVERLOADED and isinstance(error, EngineOverloaded) and error.by_rate
     status = 429 if by_rate else CODES[code]
     return problem(status, detail, kind=code.value, headers=headers, instance=instance, **more)
 

@@ -15,8 +15,10 @@ import pytest
 from holon_transports import EndpointInUse
 
 from holon_actors import ConfigError, Engine, RateLimit, flow
+from holon_actors.flows import FlowInputError
 from holon_actors.integrations.http import HttpServer
 from holon_actors.integrations.http.problems import problem_of
+from holon_actors.runtime import EngineOverloaded
 from holon_actors.serving import Answer, Code
 from tests.integrations.http.test_app import Browser
 from tests.serving.starts import Starts
@@ -180,3 +182,16 @@ async def test_a_query_is_decoded_once() -> None:
         web.get("/same", params={"text": sent}) as response,
     ):
         assert await response.json() == sent
+
+
+@pytest.mark.parametrize("is_full", [False, True], ids=["wrong input", "rate limit"])
+async def test_a_refusal_that_a_flow_meets_is_its_own_failure(is_full: bool) -> None:
+    @flow
+    def outer() -> None:
+        if is_full:
+            raise EngineOverloaded(0, 1.0, by_rate=True)
+        raise FlowInputError("inner", "token", "got 'secret'")
+
+    async with HttpServer(flows=[outer]) as server:
+        status, problem, _ = await Browser(server).send("POST", "/outer")
+    assert (status, "secret" in str(problem)) == (500, False)
