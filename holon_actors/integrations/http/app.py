@@ -64,6 +64,19 @@ class Route:
         schemas = schema.get("properties", {}) if is_named else dict.fromkeys(names, schema)
         return cls(path, served, InputTypes(served.flow), is_named, schemas)
 
+    def input_of(self, fields: dict[str, Any]) -> Any:
+        """Return the input in a query or a form. An only parameter takes the field of its name, or
+        the only field. Raises `ContentError`.
+        """
+        if self.is_named:
+            return fields
+        for name in self.parameters:
+            if name in fields:
+                return fields[name]
+            if len(fields) > 1:
+                raise ContentError(f"there are several fields, and none is called {name!r}")
+        return next(iter(fields.values()), None)
+
     @property
     def methods(self) -> tuple[str, ...]:
         """What callers may use. What a pure flow returns can be read, and kept."""
@@ -132,13 +145,10 @@ class FlowApp:
             body = await request.read()
             sent = request.headers.get("content-type", "")
             if _is_form(sent):
-                fields = read_form(sent, body, route.parameters)
-                return fields if route.is_named else next(iter(fields.values()), None)
+                return route.input_of(read_form(sent, body, route.parameters))
             value = reading.read(body, route.types.exact) if body else None
         else:
-            value = read_query(request.query, route.parameters)
-            if not route.is_named:
-                value = next(iter(value.values()), None)
+            value = route.input_of(read_query(request.query, route.parameters))
         return route.types.fit(value).value if route.types.exact else value
 
     def _call_of(self, route: Route, request: Request, value: Any) -> Call:

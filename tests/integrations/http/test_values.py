@@ -125,6 +125,16 @@ async def test_bytes_in_a_query_or_a_field_of_a_form_arrive_as_they_are(browser:
     assert (await browser.send("GET", "/in_hex?data=a&%ff=1"))[0] == 422
 
 
+async def test_an_only_parameter_takes_the_field_of_its_name(browser: Browser) -> None:
+    assert (await browser.send("GET", "/echo?_=1&value=2"))[:2] == (200, 2)
+    assert (await browser.send("GET", "/echo?other=2"))[:2] == (200, 2)
+    assert (await browser.send("GET", "/echo?_=1&other=2"))[0] == 400
+    part = '--b\r\nContent-Disposition: form-data; name="{}"\r\n\r\n{}\r\n'
+    body = (part.format("note", 1) + part.format("value", 2) + "--b--").encode()
+    kind = "multipart/form-data; boundary=b"
+    assert (await browser.send("POST", "/echo", body, content_type=kind))[:2] == (200, 2)
+
+
 async def test_a_query_with_too_many_fields_is_refused(browser: Browser) -> None:
     assert (await browser.send("GET", "/search?" + "a&" * 2_000))[0] == 400
 
