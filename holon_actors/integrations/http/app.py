@@ -7,6 +7,7 @@ answer. A flow that is pure also takes `GET` with its parameters in the query.
 from __future__ import annotations
 
 import hashlib
+import inspect
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -53,16 +54,26 @@ class Route:
     types: InputTypes
     is_named: bool  # the body is an object with the parameters
     parameters: dict[str, Any]  # their schemas, by name
+    needs_input: bool = True  # a parameter has no default
+    left_out: Any = None  # the input of a request that has none
 
     @classmethod
     def to(cls, path: str, served: ServedFlow) -> Route:
         """Return the route of a flow."""
-        parameters = getattr(entry_of(served.flow).body, "parameters", None)
+        body: Any = entry_of(served.flow).body
+        parameters = getattr(body, "parameters", None)
         is_named = parameters is not None and parameters.shape == "many"
         schema = served.flow.input_schema() or {}
         names = () if parameters is None else parameters.inputs
         schemas = schema.get("properties", {}) if is_named else dict.fromkeys(names, schema)
-        return cls(path, served, InputTypes(served.flow), is_named, schemas)
+        route = cls(path, served, InputTypes(served.flow), is_named, schemas)
+        if parameters is not None and not parameters.required:
+            route.needs_input = False
+            if is_named:
+                route.left_out = ()
+            elif names:
+                route.left_out = inspect.signature(body.function).parameters[names[0]].default
+        return route
 
     def input_of(self, fields: dict[str, Any]) -> Any:
         """Return the input in a query or a form. An only parameter takes the field of its name, or
@@ -75,7 +86,7 @@ class Route:
                 return fields[name]
             if len(fields) > 1:
                 raise ContentError(f"there are several fields, and none is called {name!r}")
-        return next(iter(fields.values()), None)
+        return next(iter(fields.values()), self.left_out)
 
     @property
     def methods(self) -> tuple[str, ...]:
@@ -146,7 +157,7 @@ class FlowApp:
             sent = request.headers.get("content-type", "")
             if _is_form(sent):
                 return route.input_of(read_form(sent, body, route.parameters))
-            value = reading.read(body, route.types.exact) if body else None
+            value = reading.read(body, route.types.exact) if body else route.left_out
         else:
             value = route.input_of(read_query(request.query, route.parameters))
         return route.types.fit(value).value if route.types.exact else value

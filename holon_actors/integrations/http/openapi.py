@@ -86,7 +86,7 @@ def _operations(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
         {
             "name": name,
             "in": "query",
-            "required": name in required or not route.is_named,
+            "required": name in required if route.is_named else route.needs_input,
             "schema": body["properties"][name] if route.is_named else body,
         }
         for name in route.parameters
@@ -118,7 +118,7 @@ def _operation(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
         "tags": described["tags"],
         "parameters": _HEADERS,
         "requestBody": {
-            "required": True,
+            "required": route.needs_input,
             "content": {
                 "application/json": {"schema": _shared(_with_seconds(described["input"]), schemas)}
             },

@@ -56,6 +56,11 @@ def in_hex(data: bytes, gap: str = " ") -> str:
     return data.hex(gap)
 
 
+@flow(pure=True)
+def latest(most: int = 10) -> int:
+    return most
+
+
 @flow
 def file_name(_: None) -> str:
     return "a\udcff"
@@ -69,7 +74,7 @@ async def lines(_: None) -> AsyncIterator[Any]:
 
 @pytest.fixture
 async def browser() -> AsyncIterator[Browser]:
-    server = HttpServer(flows=[sell, echo, search, shoes, in_hex, file_name, lines])
+    server = HttpServer(flows=[sell, echo, search, shoes, in_hex, latest, file_name, lines])
     yield Browser(server)
     await server.stop()
 
@@ -133,6 +138,16 @@ async def test_an_only_parameter_takes_the_field_of_its_name(browser: Browser) -
     body = (part.format("note", 1) + part.format("value", 2) + "--b--").encode()
     kind = "multipart/form-data; boundary=b"
     assert (await browser.send("POST", "/echo", body, content_type=kind))[:2] == (200, 2)
+
+
+async def test_parameters_keep_their_defaults_if_a_request_has_no_input(browser: Browser) -> None:
+    for method in ("GET", "POST"):
+        assert (await browser.send(method, "/latest", b""))[:2] == (200, 10)
+        assert (await browser.send(method, "/search", b""))[:2] == (200, [None, None, 5])
+    assert (await browser.send("POST", "/latest", b"null"))[0] == 422
+    operations = (await browser.send("GET", "/openapi.json"))[1]["paths"]["/latest"]
+    assert not operations["get"]["parameters"][0]["required"]
+    assert not operations["post"]["requestBody"]["required"]
 
 
 async def test_a_query_with_too_many_fields_is_refused(browser: Browser) -> None:
