@@ -89,6 +89,11 @@ class Route:
         return next(iter(fields.values()), self.left_out)
 
     @property
+    def names(self) -> list[str] | None:
+        """The parameters in their order, or None if the input is not spread over them."""
+        return [*self.parameters] if self.is_named else None
+
+    @property
     def methods(self) -> tuple[str, ...]:
         """What callers may use. What a pure flow returns can be read, and kept."""
         return ("POST", "GET", "HEAD") if self.served.flow.meta.pure else ("POST",)
@@ -140,7 +145,7 @@ class FlowApp:
         except (ContentError, ConfigError) as error:
             return problem(400, str(error))
         if streams:
-            response = await event_stream(self._server, call, accept)
+            response = await event_stream(self._server, call, accept, route.names)
             if request.method == "HEAD" and not isinstance(response.body, bytes):
                 await response.body.aclose()
                 response.body = b""
@@ -148,7 +153,7 @@ class FlowApp:
         answer = await self._server.answer(call)
         if answer.code is not Code.OK:
             key = call.idempotency_key
-            return problem_of(answer, route.served.name, is_named=route.is_named, key=key)
+            return problem_of(answer, route.served.name, sent=value, names=route.names, key=key)
         return self._result(route, request, answer, writing or JSON)
 
     async def _input(self, route: Route, request: Request, reading: Format) -> Any:

@@ -7,7 +7,7 @@ last event, or the last line, and the stream ends.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Self
 
 from holon_actors.integrations.http.content import JSON
@@ -34,13 +34,17 @@ def _line(event: str, data: bytes) -> bytes:
     return data + b"\n"
 
 
-async def event_stream(server: FlowServer, call: Call, accept: str) -> Response:
-    """Run a generator, and return a response whose body has its items."""
+async def event_stream(
+    server: FlowServer, call: Call, accept: str, names: Sequence[str] | None = None
+) -> Response:
+    """Run a generator, and return a response whose body has its items. `names` are its parameters,
+    if it has several.
+    """
     as_events = "event-stream" in accept
     items = _Items(server, call, _sse if as_events else _line)
     first = await items.begin()
     if first.code is not Code.OK:
-        return problem_of(first, call.flow)
+        return problem_of(first, call.flow, sent=call.input, names=names)
     kind = "text/event-stream" if as_events else "application/x-ndjson"
     headers = {"Content-Type": kind, "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
     return Response(status=200, headers=headers, body=items)

@@ -11,6 +11,7 @@ import logging
 import math
 import random
 import uuid
+from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
@@ -74,10 +75,15 @@ def problem(
 
 
 def problem_of(
-    answer: Answer, flow: str, *, is_named: bool = False, key: str | None = None
+    answer: Answer,
+    flow: str,
+    *,
+    sent: Any = None,
+    names: Sequence[str] | None = None,
+    key: str | None = None,
 ) -> Response:
-    """Return the error of a call. The text of a flow's own exception stays inside. `is_named` says
-    that the body has the parameters by name, and `key` is the call's idempotency key.
+    """Return the error of a call. The text of a flow's own exception stays inside. `sent` is the
+    input, `names` are the parameters if it has several, and `key` is the call's idempotency key.
     """
     code, error = answer.code, answer.error
     instance = new_instance(key if code in _KEPT else None)
@@ -94,7 +100,7 @@ def problem_of(
         case _:
             detail = str(error)
     if code is Code.INVALID_INPUT and isinstance(error, FlowInputError):
-        more["errors"] = _misfits(error, is_named=is_named)
+        more["errors"] = _misfits(error, sent, names)
     # What holds the call up is not how busy the server is, but how often its flows may run.
     by_rate = code is Code.OVERLOADED and isinstance(error, EngineOverloaded) and error.by_rate
     status = 429 if by_rate else CODES[code]
@@ -116,16 +122,39 @@ def code_of(status: int, kind: str) -> Code:
     return next((code for code, known in CODES.items() if known == status), Code.FAILED)
 
 
-def _misfits(error: FlowInputError, *, is_named: bool) -> list[dict[str, str]]:
+def _misfits(error: FlowInputError, sent: Any, names: Sequence[str] | None) -> list[dict[str, str]]:
     """Return each place of the body that does not fit, with a JSON pointer to it."""
-    above = [error.parameter] if is_named and error.parameter is not None else []
+    above: list[Any] = []
+    if names is not None and error.parameter is not None:
+        if isinstance(sent, dict):
+            above = [error.parameter]
+        elif isinstance(sent, list) and error.parameter in names:
+            above = [names.index(error.parameter)]
     found = error.__cause__
-    if isinstance(found, ValidationError):
-        return [
-            {"detail": each["msg"], "pointer": _pointer([*above, *each["loc"]])}
-            for each in found.errors(include_url=False, include_input=False)[:_MISFITS_MAX]
-        ]
-    return [{"detail": error.reason, "pointer": _pointer(above)}]
+    if not isinstance(found, ValidationError):
+        return [{"detail": error.reason, "pointer": _pointer(above)}]
+    return [
+        {
+            "detail": each["msg"],
+            "pointer": _pointer(_within(sent, [*above, *each["loc"]], each["type"])),
+        }
+        for each in found.errors(include_url=False, include_input=False)[:_MISFITS_MAX]
+    ]
+
+
+def _within(value: Any, steps: list[Any], kind: str) -> list[Any]:
+    """Return the steps that lead into a value, and to what is missing there. Among them pydantic
+    names the members of unions.
+    """
+    path = []
+    for number, step in enumerate(steps, 1):
+        places = range(len(value)) if isinstance(value, list | tuple) else value
+        if isinstance(places, range | dict) and step in places:
+            path.append(step)
+            value = value[step]
+        elif kind == "missing" and number == len(steps):
+            path.append(step)
+    return path
 
 
 def _pointer(path: list[Any]) -> str:

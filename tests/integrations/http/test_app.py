@@ -204,3 +204,31 @@ async def test_pages_of_other_origins_may_call_where_they_are_named() -> None:
     _, _, headers = await browser.send("POST", "/add", {"x": 1}, origin="https://other.example")
     assert "Access-Control-Allow-Origin" not in headers
     await server.stop()
+
+
+@flow
+def pick(choice: Line | list[int], times: int = 1) -> None: ...
+
+
+@flow
+async def repeat(text: str, times: int) -> AsyncIterator[str]:
+    yield text * times
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "pointers"),
+    [
+        ("/repeat", {"text": "a", "times": "x"}, ["#/times"]),
+        ("/repeat", ["a", "x"], ["#/1"]),
+        ("/pick", [[1], "x"], ["#/1"]),
+        ("/pick", {"choice": {"name": "tea"}}, ["#/choice/quantity", "#/choice"]),
+        ("/pick", {"choice": [1, "x"]}, ["#/choice", "#/choice/1"]),
+        ("/pick", "x", ["#", "#"]),
+    ],
+)
+async def test_pointers_lead_into_the_body_as_it_was_sent(
+    path: str, body: Any, pointers: list[str]
+) -> None:
+    async with HttpServer(flows=[pick, repeat]) as server:
+        _, problem, _ = await Browser(server).send("POST", path, body)
+    assert [each["pointer"] for each in problem["errors"]] == pointers
