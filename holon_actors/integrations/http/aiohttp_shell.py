@@ -27,15 +27,19 @@ def handler_of(
                 await _ask_for_body(request)
             return await _read(request, limits)
 
+        path, prefix = request.path, ""
+        if is_routed:  # below the path where it is mounted
+            below = f"/{request.match_info['path']}"
+            path, prefix = below, path.removesuffix(below)
         response = await answer(
             Request(
                 method=request.method,
-                # Below the one where it is mounted.
-                path=f"/{request.match_info['path']}" if is_routed else request.path,
+                path=path,
                 query="" if request.method == "POST" else request.rel_url.raw_query_string,
                 headers=request.headers,  # which finds names in any case
                 read=read,
                 peer=request.remote or "",
+                prefix=prefix,
             )
         )
         if not isinstance(response.body, bytes):

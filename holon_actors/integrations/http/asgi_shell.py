@@ -73,6 +73,7 @@ class _Exchange:
             headers=self._headers,
             read=self._read,
             peer=(scope.get("client") or ("",))[0],
+            prefix=root,
         )
         if request.method != "POST":
             self._is_read.set()  # nobody reads a body

@@ -41,6 +41,7 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
     read: Callable[[], Awaitable[bytes]]
     peer: str = ""
+    prefix: str = ""  # in front of `path`, where the server is mounted in an application
 
 
 class Streamed(Protocol):

@@ -9,6 +9,7 @@ import os
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from holon_transports import EndpointInUse
 
@@ -174,6 +175,9 @@ class HttpServer(FlowServing):
             return problem(405, f"{path} takes GET, not {request.method}", headers=allowed)
         if path in self._pages:
             headers, body = self._pages[path]
+            if path == "/openapi.json" and request.prefix.strip("/"):
+                servers = [{"url": quote(request.prefix.rstrip("/"), errors="replace")}]
+                body = json.dumps(json.loads(body) | {"servers": servers}).encode()
             return Response(status=200, headers=dict(headers), body=body)
         if path == "/metrics":
             text = self.metrics()

@@ -160,3 +160,14 @@ async def test_a_caller_of_an_asgi_server_that_leaves_ends_the_flow() -> None:
     await asyncio.wait([answering])
     await until(lambda: seen == ["begun", "ended"])
     await server.stop()
+
+
+async def test_the_openapi_document_says_where_the_flows_are_mounted() -> None:
+    server = HttpServer(flows=[add])
+    transport = httpx.ASGITransport(fastapi(server))
+    async with httpx.AsyncClient(transport=transport, base_url="http://here") as client:
+        assert (await client.get("/flows/openapi.json")).json()["servers"] == [{"url": "/flows"}]
+    app = web.Application()
+    app.add_subapp("/v1/flows", server.application())
+    async with TestClient(TestServer(app)) as other, other.get("/v1/flows/openapi.json") as found:
+        assert (await found.json())["servers"] == [{"url": "/v1/flows"}]
