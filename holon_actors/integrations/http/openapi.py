@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from typing import Any
 
@@ -99,7 +100,7 @@ def _operations(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
 def _operation(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
     served = route.served
     described = served.described()
-    output = _shared(_with_seconds(described["output"]), schemas)
+    output = _shared(_as_in_json(described["output"]), schemas)
     kind = "application/x-ndjson" if served.streams else "application/json"
     problem = {"$ref": "#/components/schemas/Problem"}
     responses: dict[str, Any] = {
@@ -120,22 +121,28 @@ def _operation(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
         "requestBody": {
             "required": route.needs_input,
             "content": {
-                "application/json": {"schema": _shared(_with_seconds(described["input"]), schemas)}
+                "application/json": {"schema": _shared(_as_in_json(described["input"]), schemas)}
             },
         },
         "responses": responses,
     }
 
 
-def _with_seconds(schema: Any) -> Any:
-    """Return a schema in which a duration may be a number: results have it in seconds."""
+def _as_in_json(schema: Any) -> Any:
+    """Return a schema in which a duration may be a number, as results have it in seconds, and that
+    has no number that JSON lacks, such as a default of infinity.
+    """
     if isinstance(schema, list):
-        return [_with_seconds(each) for each in schema]
+        return [_as_in_json(each) for each in schema if _is_json(each)]
     if not isinstance(schema, dict):
         return schema
     if schema.get("format") == "duration" and schema.get("type") == "string":
         return schema | {"type": ["string", "number"]}
-    return {key: _with_seconds(value) for key, value in schema.items()}
+    return {key: _as_in_json(value) for key, value in schema.items() if _is_json(value)}
+
+
+def _is_json(value: Any) -> bool:
+    return not isinstance(value, float) or math.isfinite(value)
 
 
 def _shared(schema: Any, schemas: dict[str, Any]) -> Any:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Annotated, Any, Literal
@@ -102,3 +103,14 @@ async def test_the_docs_page_has_the_fields_of_the_classes_in_an_input() -> None
         web.get("/docs") as response,
     ):
         assert "&quot;order&quot;" in await response.text()
+
+
+@dataclass
+class Budget:
+    limit: float = math.inf
+
+
+async def test_a_default_that_json_lacks_is_left_out() -> None:
+    def plan(budget: Budget) -> None: ...
+
+    assert "Infinity" not in json.dumps(await document_of(plan))
