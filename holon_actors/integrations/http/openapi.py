@@ -88,13 +88,28 @@ def _operations(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
             "name": name,
             "in": "query",
             "required": name in required if route.is_named else route.needs_input,
-            "schema": body["properties"][name] if route.is_named else body,
+            **_in_query(body["properties"][name] if route.is_named else body, own),
         }
-        for name in route.parameters
+        for name, own in route.parameters.items()
     ]
     get = {key: value for key, value in post.items() if key != "requestBody"}
     get |= {"operationId": f"get_{post['operationId']}", "parameters": [*query, _HEADERS[0]]}
     return {"get": get, "head": get | {"operationId": f"head_{post['operationId']}"}, "post": post}
+
+
+def _in_query(schema: Any, with_definitions: Any) -> dict[str, Any]:
+    """Return how a parameter is written. With a `schema` alone, clients would send each field of an
+    object as a parameter of its own.
+    """
+    if _has_objects(with_definitions):
+        return {"content": {"application/json": {"schema": schema}}}
+    return {"schema": schema}
+
+
+def _has_objects(schema: Any) -> bool:
+    if isinstance(schema, dict):
+        return schema.get("type") == "object" or any(map(_has_objects, schema.values()))
+    return isinstance(schema, list) and any(map(_has_objects, schema))
 
 
 def _operation(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:

@@ -67,7 +67,7 @@ async def test_classes_with_one_name_keep_their_own_schemas() -> None:
         return bool(Draft202012Validator(schema).is_valid(value))
 
     body = document["paths"]["/complain"]["post"]["requestBody"]["content"]["application/json"]
-    query = document["paths"]["/solve"]["get"]["parameters"][0]
+    query = document["paths"]["/solve"]["get"]["parameters"][0]["content"]["application/json"]
     values = {"order": 1}, {"question": "why"}
     assert [takes(body, [each]) for each in values] == [True, False]
     assert [takes(query, [each]) for each in values] == [False, True]
@@ -114,3 +114,19 @@ async def test_a_default_that_json_lacks_is_left_out() -> None:
     def plan(budget: Budget) -> None: ...
 
     assert "Infinity" not in json.dumps(await document_of(plan))
+
+
+async def test_an_object_in_a_query_is_described_as_it_is_read() -> None:
+    @flow(pure=True)
+    def ask(problem: School.Problem, hints: int = 0) -> str:
+        return problem.question
+
+    problem, hints, _ = (await document_of(ask))["paths"]["/ask"]["get"]["parameters"]
+    assert ("schema" in problem, "schema" in hints) == (False, True)
+    assert [*problem["content"]] == ["application/json"]
+    async with (
+        HttpServer(flows=[ask]) as server,
+        aiohttp.ClientSession(server.address) as web,
+        web.get("/ask", params={"problem": json.dumps({"question": "why"})}) as response,
+    ):
+        assert await response.json() == "why"
