@@ -42,16 +42,14 @@ def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
     async def shared(request: Request) -> Response:
         origin = request.headers.get("origin")
         if origin is None or known.isdisjoint((origin, "*")):
-            return await answer(request)
+            return _varied(await answer(request))  # a cache must not give it to a page
         is_preflight = (
             request.method == "OPTIONS" and "access-control-request-method" in request.headers
         )
-        response = Response(status=204) if is_preflight else await answer(request)
-        vary = ", ".join(filter(None, (response.headers.get("Vary"), "Origin")))
+        response = _varied(Response(status=204) if is_preflight else await answer(request))
         response.headers |= {
             "Access-Control-Allow-Origin": origin,
             "Access-Control-Expose-Headers": "ETag, Retry-After",
-            "Vary": vary,
         }
         if is_preflight:
             wanted = request.headers.get("access-control-request-headers", "")
@@ -63,6 +61,12 @@ def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
         return response
 
     return shared
+
+
+def _varied(response: Response) -> Response:
+    before = response.headers.get("Vary")
+    response.headers["Vary"] = "Origin" if before is None else f"{before}, Origin"
+    return response
 
 
 def with_access_log(answer: AnswerRequest) -> AnswerRequest:

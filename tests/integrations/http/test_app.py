@@ -232,3 +232,9 @@ async def test_pointers_lead_into_the_body_as_it_was_sent(
     async with HttpServer(flows=[pick, repeat]) as server:
         _, problem, _ = await Browser(server).send("POST", path, body)
     assert [each["pointer"] for each in problem["errors"]] == pointers
+
+
+async def test_caches_keep_an_answer_without_an_origin_apart_from_those_for_pages() -> None:
+    async with HttpServer(flows=[add], cors=["https://shop.example"]) as server:
+        _, _, headers = await Browser(server).send("GET", "/add?x=1")
+    assert headers["Vary"] == "Accept, Origin"
