@@ -87,7 +87,8 @@ class Outbox:
                 log_away(self._source, error)
             except Exception as error:
                 left -= 1
-                _logger.warning("%s: results were not written: %r", self._source.name, error)
+                why = f"{type(error).__name__}: {error}"  # the `repr` of redis-py has no text
+                _logger.warning("%s: results were not written: %s", self._source.name, why)
                 if not left:
                     raise
             await asyncio.sleep(away_s(self._rng))

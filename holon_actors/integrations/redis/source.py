@@ -168,7 +168,13 @@ class RedisSource:
         return None
 
     async def settle(self, done: Sequence[Settled]) -> None:
-        """See `Source`."""
+        """See `Source`. Letters come last: if they are refused, no result is written again."""
+        letters = [each for each in done if each.reason is not None]
+        await self._settle([each for each in done if each.reason is None] if letters else done)
+        if letters:
+            await self._settle(letters)
+
+    async def _settle(self, done: Sequence[Settled]) -> None:
         due = [each for each in done if not each.written]
         if any(map(self._target_of, due)):
             async with self._client.pipeline(transaction=False) as commands:

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import json
+import random
 from collections import Counter
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from redis.asyncio import Redis
+from redis.exceptions import ResponseError
 
 from holon_actors import flow
+from holon_actors.integrations.consuming import settling
+from holon_actors.integrations.consuming.message import Settled
 from holon_actors.integrations.redis import RedisStreamConsumer
 from holon_actors.integrations.redis.stream import Entry, GroupReader
 from tests.support.services.redis import RedisServer
@@ -256,3 +261,25 @@ async def test_entries_of_a_dead_consumer_that_were_trimmed_away_are_logged(
     await client.xtrim("lost", maxlen=0, approximate=False)
     assert await GroupReader(client, ["lost"], "g", "me").claim(10, 0) == []
     assert "2 entries were trimmed away" in caplog.text
+
+
+async def test_results_are_written_once_while_redis_refuses_the_letters_beside_them(
+    client: Redis, redis_url: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(settling, "AWAY_S", 0.0)
+    await client.set("refused.dlq", "no stream")
+    await add(client, "refused", 1, b"{")
+    source = consumer(redis_url, "refused", output="refused.out")._make_source()
+    session: Any = SimpleNamespace(has_room=True)
+    try:
+        await source.open(session)
+        good, bad = await source.read(session)
+        outbox = settling.Outbox(source, Counter(), random.Random(0), lambda: None)
+        outbox.put(Settled(bad, reason="no JSON"))
+        outbox.put(Settled(good, b"1"))
+        with pytest.raises(ResponseError):
+            await outbox.run()
+    finally:
+        await source.close()
+    assert (await client.xlen("refused.out"), await pending(client, "refused")) == (1, 1)
+    assert "WRONGTYPE" in caplog.text
