@@ -7,7 +7,14 @@ from typing import Any
 
 from holon_actors.integrations.consuming.message import Settled
 
-__all__ = ["LETTER_HEADERS", "least_letter_size", "letter_headers", "retry_topic", "texts_of"]
+__all__ = [
+    "LETTER_HEADERS",
+    "least_letter_size",
+    "letter_headers",
+    "letter_value",
+    "retry_topic",
+    "texts_of",
+]
 
 # What letters have in addition to the headers of their record.
 LETTER_HEADERS = frozenset(
@@ -25,6 +32,12 @@ _HEADER_OVERHEAD = 8
 def retry_topic(topic: str, group: str) -> str:
     """Return the topic with letters that are given back to a group, and to no other."""
     return f"{topic}.{group}.retry"
+
+
+def letter_value(record: Any) -> bytes | None:
+    """Return the value of a dead letter. aiokafka writes no record without both key and value."""
+    value: bytes | None = record.value
+    return b"" if value is None and record.key is None else value
 
 
 def letter_headers(record: Any, group: str, settled: Settled, size_max: int) -> Headers:

@@ -12,7 +12,7 @@ from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.kafka.clients import Clients, away_errors, listener_of, record_max
-from holon_actors.integrations.kafka.letters import least_letter_size, letter_headers
+from holon_actors.integrations.kafka.letters import least_letter_size, letter_headers, letter_value
 from holon_actors.integrations.kafka.partition import Partition
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.topics import Topics
@@ -324,7 +324,7 @@ class KafkaSource:
         topics, message = self._topics, settled.message
         if settled.reason is not None and topics.letters is not None:
             headers = letter_headers(record, topics.group, settled, record_max(self._settings))
-            return Sent(topics.letters, record.value, record.key, headers)
+            return Sent(topics.letters, letter_value(record), record.key, headers)
         if topics.output is None or settled.reason is not None:
             return None
         kept = [each for each in record.headers if message.passes_on(each[0])]

@@ -121,3 +121,24 @@ async def test_the_oldest_letter_can_be_dropped_though_the_next_has_an_earlier_t
     async with KafkaDeadLetters(**await with_letters(topics, first_ms, first_ms - 5)) as letters:
         await letters.drop(await letters.read(1))
         assert [letter.content for letter in await letters.read()] == [b"1"]
+
+
+@pytest.mark.parametrize("guarantee", ["at-least-once", "exactly-once"])
+async def test_records_without_a_value_become_letters_with_or_without_a_key(
+    topics: Topics, guarantee: Any
+) -> None:
+    @flow
+    def check(x: int) -> int:
+        return x
+
+    topic, output, dead = [await topics.new(1) for _ in range(3)]
+    async with AIOKafkaProducer(bootstrap_servers=topics.bootstrap) as producer:
+        batch = producer.create_batch()  # `send` refuses what other clients write
+        for key in (None, b"gone"):
+            batch.append(key=key, value=None, timestamp=None)
+        await (await producer.send_batch(batch, topic, partition=0))
+    place = {"bootstrap": topics.bootstrap, "topic": topic, "group": topic}
+    async with KafkaRunner(flow=check, output=output, dlq=dead, guarantee=guarantee, **place):
+        await topics.until_committed(topic, topic, 2)
+    found = {record.key: record.value for record in await topics.read(dead)}
+    assert found == {None: b"", b"gone": None}
