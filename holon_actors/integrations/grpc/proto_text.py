@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
 from google.protobuf import descriptor_pb2
@@ -30,16 +30,19 @@ def proto_text(file: Any) -> str:
     ]
     for service in file.service:
         lines += ["", f"service {service.name} {{"]
-        lines += [f"  {_method(method, file.package)}" for method in service.method]
+        names = {method.name for method in service.method}
+        lines += [f"  {_method(method, file.package, names)}" for method in service.method]
         lines += ["}"]
     for message in file.message_type:
         lines += ["", *_message(message, file.package, "")]
     return "\n".join(lines) + "\n"
 
 
-def _method(method: Any, package: str) -> str:
+def _method(method: Any, package: str, methods: Container[str]) -> str:
+    """A message has its full name where a method has the same one."""
     request, reply = (
-        name.removeprefix(f".{package}.") for name in (method.input_type, method.output_type)
+        name if (short := name.removeprefix(f".{package}.")) in methods else short
+        for name in (method.input_type, method.output_type)
     )
     stream = "stream " if method.server_streaming else ""
     return f"rpc {method.name}({request}) returns ({stream}{reply});"
@@ -54,7 +57,7 @@ def _message(message: Any, package: str, indent: str) -> Iterator[str]:
     for field in message.field:
         label = "optional " if field.proto3_optional else ""
         kind = _type(field)
-        entry = entries.get(kind)
+        entry = entries.get(field.type_name.rpartition(".")[2])
         if entry is not None:
             kind = f"map<string, {_type(entry.field[1])}>"
         elif field.label == Field.LABEL_REPEATED:
@@ -68,4 +71,6 @@ def _type(field: Any) -> str:
     name = str(field.type_name)
     if name.startswith(".google.protobuf."):
         return name[1:]
-    return _SCALARS.get(field.type) or name.rpartition(".")[2]
+    short = name.rpartition(".")[2]
+    # A name in lower case may be a word of the language, such as `message` or `string`.
+    return _SCALARS.get(field.type) or (name if short.islower() else short)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import sys
+from dataclasses import make_dataclass
 from pathlib import Path
 from typing import Any
 
@@ -36,7 +37,9 @@ async def test_compiled_messages_are_those_of_the_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     flows = {f"echo{number}": echo(kind) for number, (kind, _, _) in enumerate(VALUES)}
-    flows |= {"rpc": odd, "stream": odd}
+    flows |= {"rpc": odd, "stream": odd, "rpcRequest": odd}
+    for word in ("message", "optional", "string"):
+        flows[f"echo_{word}"] = echo(make_dataclass(word, [("x", int)]))
     (tmp_path / "shop_flows.proto").write_text(proto_of(flows, "shop.Flows"))
     built_in = Path(protoc.__file__).parent / "_proto"
     options = [f"-I{tmp_path}", f"-I{built_in}", f"--python_out={tmp_path}"]
@@ -44,6 +47,7 @@ async def test_compiled_messages_are_those_of_the_server(
     monkeypatch.syspath_prepend(tmp_path)
     made: Any = importlib.import_module("shop_flows_pb2")
     monkeypatch.delitem(sys.modules, "shop_flows_pb2")
+    assert made.echo_stringReply(result={"x": 1}).result.x == 1
 
     async with (
         GrpcServer(flows=flows, service="shop.Flows") as server,
