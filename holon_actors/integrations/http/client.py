@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
-from holon_actors.errors import MissingExtra
+from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.http.errors import (
     HttpCallError,
@@ -24,6 +24,8 @@ from holon_actors.tracer import hop
 from holon_actors.typed_values.served_values import served_json
 
 if TYPE_CHECKING:
+    import ssl
+
     import aiohttp
 
 __all__ = ["HttpClient"]
@@ -68,9 +70,17 @@ class HttpClient(ClosedByBlock):
     A call that the server has not begun is made again until its time is over. So is one whose
     connection broke, if it has a key: then it runs once all the same. Use it as `async with
     HttpClient(url) as client:`, or call `close` in the end.
+
+    `headers` go with each call. `tls` is an `ssl.SSLContext`, for an authority of your own or a
+    certificate of the caller.
     """
 
-    def __init__(self, url: str, *, headers: dict[str, str] | None = None) -> None:
+    def __init__(
+        self, url: str, *, headers: dict[str, str] | None = None, tls: ssl.SSLContext | None = None
+    ) -> None:
+        if tls is not None and not url.lower().startswith("https://"):
+            raise ConfigError("HttpClient(tls=...): the address has to begin with https://")
+        self._tls = tls
         self._url = url.rstrip("/")
         self._headers = headers or {}
         self._session: aiohttp.ClientSession | None = None
@@ -82,7 +92,11 @@ class HttpClient(ClosedByBlock):
             except ImportError:
                 raise MissingExtra("http", "HttpClient") from None
             limit = aiohttp.ClientTimeout(total=None)
-            self._session = aiohttp.ClientSession(headers=self._headers, timeout=limit)
+            self._session = aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(ssl=self._tls or True),
+                headers=self._headers,
+                timeout=limit,
+            )
         return self._session
 
     async def call(

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import pytest
 
-from holon_actors import flow
-from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
+from holon_actors import ConfigError, flow
+from holon_actors.integrations.http import (
+    HttpCallError,
+    HttpClient,
+    HttpServer,
+    HttpServerUnreachable,
+)
+from tests.integrations.grpc.certificates import make_certificates
 
 
 @flow
@@ -31,3 +39,27 @@ async def test_names_may_have_characters_that_mean_something_in_addresses() -> N
     ):
         for name in names:
             assert await client.call(name, "abc") == 3
+
+
+async def test_a_client_checks_its_server_and_shows_a_certificate_of_its_own(
+    tmp_path: Path,
+) -> None:
+    make_certificates(tmp_path)
+    serving = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=tmp_path / "ca.pem")
+    serving.load_cert_chain(tmp_path / "server.pem", tmp_path / "server.key")
+    serving.verify_mode = ssl.CERT_REQUIRED
+    calling = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+    calling.load_cert_chain(tmp_path / "client.pem", tmp_path / "client.key")
+    for context in (serving, calling):
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the authority names no use of its key
+    async with HttpServer(flows=[len], tls=serving) as server:
+        async with HttpClient(server.address, tls=calling) as client:
+            assert await client.call("/len", "abc") == 3
+        async with HttpClient(server.address) as client:
+            with pytest.raises(HttpServerUnreachable, match="CERTIFICATE_VERIFY_FAILED"):
+                await client.call("/len", "abc")
+
+
+def test_tls_for_an_address_without_it_is_refused() -> None:
+    with pytest.raises(ConfigError, match="https://"):
+        HttpClient("http://127.0.0.1:1", tls=ssl.create_default_context())
