@@ -232,7 +232,7 @@ def output_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
     """Return the JSON Schema of the result."""
     body = outcome_of(flow).body
     if isinstance(body, FunctionBody):
-        return _schema_of(hints_of(body.function).get("return", Any))
+        return _schema_of(hints_of(body.function).get("return", Any), is_result=True)
     if isinstance(body, MapBody):
         return {"type": "array", "items": output_schema(body.flow)}
     if isinstance(body, ParallelBody):
@@ -246,7 +246,7 @@ def item_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
     if not isinstance(body, FunctionBody):
         return {}
     items = get_args(hints_of(body.function).get("return"))  # of `Iterator[str]`, for example
-    return _schema_of(items[0]) if items else {}
+    return _schema_of(items[0], is_result=True) if items else {}
 
 
 def _branches_schema(body: ParallelBody) -> dict[str, Any]:
@@ -257,13 +257,21 @@ def _branches_schema(body: ParallelBody) -> dict[str, Any]:
     return {"type": "object", "properties": properties, "required": list(body.names)}
 
 
-def _schema_of(hint: Any) -> dict[str, Any]:
+def _schema_of(hint: Any, *, is_result: bool = False) -> dict[str, Any]:
     if hint is Any:
         return {}
     from pydantic.errors import PydanticUserError  # noqa: PLC0415
 
+    from holon_actors.typed_values.result_schema import ResultSchema  # noqa: PLC0415
+
     adapter = adapter_of(hint)
+    if adapter is None:
+        return {}
     try:
-        return {} if adapter is None else adapter.json_schema()
+        return (
+            adapter.json_schema(schema_generator=ResultSchema)
+            if is_result
+            else adapter.json_schema()
+        )
     except PydanticUserError:
         return {}

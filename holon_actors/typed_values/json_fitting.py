@@ -9,7 +9,7 @@ then to the one that changes the fewest numbers and texts.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
 from itertools import count, repeat
 from typing import Any
 
@@ -95,7 +95,10 @@ class Fitting:
             return MISFIT
         if type(value) is JsonFloat and kind == "decimal":
             self._changes += 1
-            return Decimal(value.text)
+            try:
+                return Decimal(value.text)
+            except InvalidOperation:  # the exponent is too large: the check refuses the text
+                return value.text
         if type(value) is str and kind == "bytes":
             return bytes_of(value)
         self._changes += 2 * (kind in _SCALARS)

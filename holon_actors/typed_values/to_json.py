@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import json
 import math
+from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import fields, is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from pathlib import PurePath
 from typing import Any
 from uuid import UUID
@@ -89,7 +91,7 @@ def _rich(value: Any, path: str) -> Any:
         return _base(value, path)
     if isinstance(value, (set, frozenset)):
         return _array(sorted(value, key=_set_order), path)
-    if isinstance(value, (list, tuple)):
+    if isinstance(value, (list, tuple, deque)):
         return _array(value, path)
     return _foreign(value, path)
 
@@ -117,6 +119,8 @@ def _foreign(value: Any, path: str) -> Any:
             return value.total_seconds()
         case Decimal() | UUID() | PurePath():
             return str(value)
+        case IPv4Address() | IPv6Address() | IPv4Network() | IPv6Network():
+            return str(value)
         case bytes() | bytearray() | memoryview():
             return bytes_text(value)
         case BaseException():
@@ -125,10 +129,12 @@ def _foreign(value: Any, path: str) -> Any:
 
 
 def _by_method(value: Any, path: str) -> Any:
-    """Convert models and arrays, which have methods for this."""
+    """Convert models, URLs of pydantic and arrays, which have methods for this."""
     if not isinstance(value, type):
         if callable(getattr(value, "model_dump", None)):
             return _plain(value.model_dump(mode="json"), path)
+        if callable(getattr(value, "unicode_string", None)):
+            return str(value)
         if callable(getattr(value, "tolist", None)):
             return _plain(value.tolist(), path)
     raise ResultNotJson(path, f"{type(value).__name__} has no JSON form")
