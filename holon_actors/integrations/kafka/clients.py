@@ -56,6 +56,11 @@ def checked_settings(bootstrap: str, client: Mapping[str, Any]) -> dict[str, Any
     elif files:
         first = f"client={{'ssl_{next(iter(files))}': ...}}"
         raise ConfigError(f"{first}: for security_protocol SSL or SASL_SSL, without ssl_context")
+    has_login = settings.get("security_protocol") in ("SASL_PLAINTEXT", "SASL_SSL")
+    if has_login and str(settings.get("sasl_mechanism")).startswith("SCRAM"):
+        for name in ("sasl_plain_username", "sasl_plain_password"):  # aiokafka checks for PLAIN
+            if not isinstance(settings.get(name), str):
+                raise ConfigError(f"client={{{name!r}: ...}}: SCRAM needs it, as text")
     known = frozenset[str]().union(*map(_names_of, _kinds()))
     for name in settings:
         if name not in known:

@@ -63,3 +63,10 @@ async def test_a_broker_that_refuses_the_certificate_of_the_client_is_not_one_th
     error = await explained(KafkaConnectionError("unable to bootstrap"), settings)
     assert ("refuses the certificate of the client" in str(error)) is is_refusal
     assert isinstance(error, ConfigError) is is_refusal
+
+
+@pytest.mark.parametrize("password", [{}, {"sasl_plain_password": 1234}])
+def test_a_login_by_scram_without_a_password_as_text_is_named(password: dict[str, Any]) -> None:
+    client = {"security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "SCRAM-SHA-512"}
+    with pytest.raises(ConfigError, match="sasl_plain_password"):
+        checked_settings("127.0.0.1:1", {**client, "sasl_plain_username": "shop", **password})
