@@ -64,6 +64,8 @@ class KafkaRunner(Consumer):
             raise ConfigError(f"guarantee={guarantee!r}: at-least-once or exactly-once")
         if guarantee == "exactly-once" and output is None:
             raise ConfigError('guarantee="exactly-once": only for results, so output= is needed')
+        if dlq == topic:
+            raise ConfigError(f"dlq={dlq!r}: not the topic itself, or each letter would fail anew")
         settings = ConsumerSettings.of(
             flow,
             owner="KafkaRunner",

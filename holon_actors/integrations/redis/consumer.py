@@ -7,6 +7,7 @@ import socket
 from functools import partial
 from typing import Any
 
+from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName
 from holon_actors.integrations.redis.connection import connect
@@ -56,6 +57,8 @@ class RedisStreamConsumer(Consumer):
         idempotency_store: IdempotencyStore | None = None,
     ) -> None:
         check_seconds("min_idle", min_idle)
+        if dlq == stream:
+            raise ConfigError(f"dlq={dlq!r}: not the stream itself, or each letter would fail anew")
         settings = ConsumerSettings.of(
             flow,
             owner="RedisStreamConsumer",

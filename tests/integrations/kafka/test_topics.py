@@ -1,4 +1,4 @@
-"""The retry topic of a group, with a real broker."""
+"""The topics of a runner, with a real broker."""
 
 from __future__ import annotations
 
@@ -16,3 +16,8 @@ async def test_a_retry_topic_that_the_broker_refuses_is_named(topics: Topics) ->
     with pytest.raises(ConfigError, match=r"no topic:name\.retry.*InvalidTopic"):
         async with KafkaRunner(flow=str, **place):
             pass
+
+
+def test_a_topic_cannot_take_its_own_letters() -> None:
+    with pytest.raises(ConfigError, match="not the topic itself"):
+        KafkaRunner(bootstrap="127.0.0.1:1", topic="in", group="g", flow=str, dlq="in")
