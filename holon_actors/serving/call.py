@@ -34,6 +34,7 @@ class Call:
     convert: Callable[[Any], Any] | None = None  # the result, before it is stored and sent
     baggage: str = ""  # W3C `baggage`, for the trace that begins here if the call has none
     on_span: Callable[[TraceContext], None] | None = None  # told the call's span, if it is recorded
+    stores_failure: bool = True  # False: a failure of the flow frees the key for the next attempt
 
 
 class Code(enum.StrEnum):

@@ -99,6 +99,9 @@ class StoredAnswers:
         except (Exception, asyncio.CancelledError):
             await self._stored(key, answer)
             raise
+        if answer.code is Code.FAILED and not call.stores_failure:
+            await self._write(key, frees=True)
+            return answer
         return await self._stored(key, answer)
 
     async def _taken(
@@ -125,7 +128,7 @@ class StoredAnswers:
         """Free a key once it is taken. If the store does not tell, the key may be another's."""
         with suppress(Exception):
             if await taking is None:
-                await self._write(key, Code.OVERLOADED, b"")
+                await self._write(key, frees=True)
 
     @asynccontextmanager
     async def _held(self, key: str) -> AsyncIterator[None]:
@@ -155,19 +158,21 @@ class StoredAnswers:
                 answer = Answer(Code.FAILED, error=error)
                 data = self._encoded(answer)
         try:
-            await self._write(key, answer.code, data)
+            frees = answer.code is Code.INVALID_INPUT or answer.code.has_not_begun
+            await self._write(key, data, frees=frees)
         except asyncio.CancelledError:
             if data:  # the caller has left, and may come back for the answer
-                await self._write(key, answer.code, data)
+                await self._write(key, data)
             raise
         return answer
 
-    async def _write(self, key: str, code: Code, data: bytes) -> None:
+    async def _write(self, key: str, data: bytes = b"", *, frees: bool = False) -> None:
+        """Store an answer, or free the key. With neither, the outcome of its call is unknown."""
         try:
             async with self._in_time():
                 if data:
                     await self._store.finish(key, data, self._keep_s)
-                elif code is Code.INVALID_INPUT or code.has_not_begun:
+                elif frees:
                     await self._store.forget(key)
                 else:
                     await self._store.renew(key, 0.0)

@@ -17,6 +17,8 @@ from pydantic import BaseModel
 from holon_actors import Engine, flow
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
+from tests.integrations.test_session import Broker, ScriptedConsumer
+from tests.support.waiting import until
 
 ran: list[str] = []
 
@@ -93,3 +95,26 @@ async def test_a_result_that_only_json_can_hold_is_kept_too(result: Any) -> None
         for key in (None, "k", "k"):
             assert await client.call("/find", idempotency_key=key) == result
     assert ran == ["find", "find"]
+
+
+@pytest.mark.parametrize(
+    ("idempotent", "runs", "results"), [(None, 2, [b"1", b"1"]), (False, 1, [None, None])]
+)
+async def test_a_message_with_a_key_is_tried_again_unless_its_flow_may_run_only_once(
+    idempotent: Any, runs: int, results: list[bytes | None]
+) -> None:
+    @flow(idempotent=idempotent)
+    def fail_once(x: int) -> int:
+        ran.append("once")
+        if len(ran) == 1:
+            raise ConnectionError("for a moment")
+        return x
+
+    ran.clear()
+    broker = Broker(b"1", b"1")
+    for message in broker.new:
+        message.key, message.headers = b"in order", {"idempotency-key": "k"}
+    async with ScriptedConsumer(broker, fail_once, max_attempts=3):
+        await until(lambda: len(broker.settled) == 2)
+    assert [each.result for each in broker.settled] == results
+    assert len(ran) == runs

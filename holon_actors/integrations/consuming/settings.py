@@ -96,6 +96,7 @@ class ConsumerSettings:
             call.idempotency_key = headers.get("idempotency-key") or None
             if call.idempotency_key is not None:
                 call.convert = self._to_store
+                call.stores_failure = self.runs_once  # else no attempt or replay would run it
             call.timeout = None if timeout is None else parse_duration(timeout, "request-timeout")
             call.trace = TraceContext.from_headers(headers)
             call.baggage = headers.get("baggage", "")
