@@ -49,7 +49,7 @@ EXTRAS = {
         "grpcio-reflection": "grpc_reflection.v1alpha.reflection",
         "grpcio-status": "grpc_status.rpc_status",
     },
-    "kafka": {"aiokafka": "aiokafka"},
+    "kafka": {"aiokafka": "aiokafka", "cramjam": "cramjam"},
     "redis": {"redis": "redis"},
     "viz": {
         "aiohttp": "aiohttp",

@@ -262,6 +262,16 @@ async def test_a_member_without_partitions_shows_that_its_broker_answers(
         await until(has_heard_again, within_s=60.0)
 
 
+async def test_records_are_read_in_every_compression(topics: Topics) -> None:
+    topic = await topics.new()
+    for number, codec in enumerate(("gzip", "lz4", "snappy", "zstd")):
+        made = AIOKafkaProducer(bootstrap_servers=topics.bootstrap, compression_type=codec)
+        async with made as producer:  # it leaves as it is what would not shrink
+            await producer.send(topic, b"%d" % number + b" " * 1_000)
+    async with runner(topics, topic):
+        await until(lambda: len(ran) == 4, within_s=60.0)
+
+
 async def test_rule_31_a_client_that_hangs_is_replaced(
     topics: Topics, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
