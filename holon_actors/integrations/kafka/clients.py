@@ -49,6 +49,7 @@ def away_errors() -> tuple[type[Exception], ...]:
 def checked_settings(bootstrap: str, client: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings of all clients. Raises `ConfigError` for one that none of them has."""
     settings = {"bootstrap_servers": bootstrap, **client}
+    _check_addresses(settings["bootstrap_servers"])
     files = {name: settings.pop(f"ssl_{name}") for name in _TLS if f"ssl_{name}" in settings}
     has_tls = settings.get("security_protocol") in ("SSL", "SASL_SSL")
     if has_tls and settings.get("ssl_context") is None:
@@ -66,6 +67,17 @@ def checked_settings(bootstrap: str, client: Mapping[str, Any]) -> dict[str, Any
         if name not in known:
             raise ConfigError(f"client={{{name!r}: ...}}: aiokafka has no such setting")
     return settings
+
+
+def _check_addresses(bootstrap: str | list[str]) -> None:
+    from aiokafka.conn import collect_hosts  # noqa: PLC0415  # an extra, which is there
+
+    try:
+        hosts = collect_hosts(bootstrap, randomize=False)
+    except ValueError:
+        hosts = []
+    if not any(host and 0 < port < 2**16 for host, port, _ in hosts):
+        raise ConfigError(f"Kafka at {bootstrap!r}: expected HOST:PORT, or several with commas")
 
 
 def _tls_context(files: Mapping[str, Any]) -> Any:

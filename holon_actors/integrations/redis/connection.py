@@ -20,7 +20,7 @@ SENTINEL_PORT = 26379
 
 def connect(url: str, what: str) -> Redis:
     """Return a client for an address. It connects when it is used. Raises `ConfigError` for another
-    kind of address, and `MissingExtra`.
+    kind of address or an unknown option, and `MissingExtra`.
 
     - `redis://host:6379/0`, with `rediss` for TLS and `unix` for a socket
     - `redis+cluster://host:7000`: any node of a cluster
@@ -46,10 +46,14 @@ def connect(url: str, what: str) -> Redis:
             plain = url.replace("+cluster", "", 1)
             return redis.RedisCluster.from_url(plain, **options)  # type: ignore[return-value]
         if url.startswith(("redis+sentinel://", "rediss+sentinel://")):
-            return _by_sentinel(url, options)
-        return redis.Redis.from_url(url, **options)
-    except ValueError as error:
+            client = _by_sentinel(url, options)
+        else:
+            client = redis.Redis.from_url(url, **options)
+        pool = client.connection_pool
+        pool.connection_class(**pool.connection_kwargs)  # refuses unknown options
+    except (ValueError, TypeError) as error:
         raise ConfigError(f"{what}: {_without_password(url)}: {error}") from None
+    return client
 
 
 def _for_bytes(url: str) -> str:

@@ -70,3 +70,14 @@ def test_a_login_by_scram_without_a_password_as_text_is_named(password: dict[str
     client = {"security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "SCRAM-SHA-512"}
     with pytest.raises(ConfigError, match="sasl_plain_password"):
         checked_settings("127.0.0.1:1", {**client, "sasl_plain_username": "shop", **password})
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1:abc", "127.0.0.1:70000", ""])
+def test_an_address_that_is_malformed_is_named(address: str) -> None:
+    with pytest.raises(ConfigError, match="expected HOST:PORT"):
+        KafkaRunner(bootstrap=address, topic="t", group="g", flow=abs)
+
+
+@pytest.mark.parametrize("address", ["localhost", "[::1]:9092", "127.0.0.1:1, 127.0.0.1:2"])
+def test_an_address_may_lack_its_port_or_name_several_brokers(address: str) -> None:
+    assert checked_settings(address, {})["bootstrap_servers"] == address

@@ -154,3 +154,12 @@ async def test_a_cluster_that_is_down_at_the_start_is_waited_for(tmp_path: Any) 
     finally:
         await disconnect(client)
         node.stop()
+
+
+@pytest.mark.parametrize(
+    "place",
+    ["redis://127.0.0.1:1", "redis+cluster://127.0.0.1:1", "redis+sentinel://127.0.0.1:1/a"],
+)
+def test_an_option_that_redis_py_does_not_have_is_named(place: str) -> None:
+    with pytest.raises(ConfigError, match="nonsense"):
+        RedisStreamConsumer(url=f"{place}?nonsense=1", stream="s", group="g", flow=abs)
