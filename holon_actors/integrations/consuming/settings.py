@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -17,11 +18,13 @@ from holon_actors.serving import Call, Catalog, NameNeeded
 from holon_actors.typed_values.served_values import with_bytes
 from holon_actors.typed_values.units import parse_duration
 
-__all__ = ["ConsumerSettings", "FormatName"]
+__all__ = ["ConsumerSettings", "FormatName", "warn_of_own_letters"]
 
 OVERHEAD = 100  # bytes of a message, and of each header, at most
 FormatName = Literal["json", "msgpack", "bytes"]
 _FORMATS = {"json": JSON, "msgpack": MSGPACK, "bytes": BYTES}
+
+_logger = logging.getLogger("holon_actors")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,6 +125,14 @@ class ConsumerSettings:
             if size > self.message_max:
                 raise ContentError(f"{len(result):,} bytes are more than a message may have")
         return result
+
+
+def warn_of_own_letters(letters: str | None, source: str) -> None:
+    """Warn if dead letters go to the end of their own source. That only suits errors that pass."""
+    if letters == source:
+        _logger.warning(
+            "dlq=%r is the source itself: a poison message returns without end", letters
+        )
 
 
 def _name_of(made: Flow[Any, Any]) -> str:

@@ -7,7 +7,11 @@ from typing import Any, Literal
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.integrations.consuming.consumer import Consumer
-from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName
+from holon_actors.integrations.consuming.settings import (
+    ConsumerSettings,
+    FormatName,
+    warn_of_own_letters,
+)
 from holon_actors.integrations.kafka.clients import checked_settings, record_max
 from holon_actors.integrations.kafka.source import KafkaSource
 from holon_actors.integrations.kafka.topics import Topics
@@ -64,8 +68,7 @@ class KafkaRunner(Consumer):
             raise ConfigError(f"guarantee={guarantee!r}: at-least-once or exactly-once")
         if guarantee == "exactly-once" and output is None:
             raise ConfigError('guarantee="exactly-once": only for results, so output= is needed')
-        if dlq == topic:
-            raise ConfigError(f"dlq={dlq!r}: not the topic itself, or each letter would fail anew")
+        warn_of_own_letters(dlq, topic)
         settings = ConsumerSettings.of(
             flow,
             owner="KafkaRunner",

@@ -7,9 +7,12 @@ import socket
 from functools import partial
 from typing import Any
 
-from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.consumer import Consumer
-from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName
+from holon_actors.integrations.consuming.settings import (
+    ConsumerSettings,
+    FormatName,
+    warn_of_own_letters,
+)
 from holon_actors.integrations.redis.connection import connect
 from holon_actors.integrations.redis.source import RedisSource
 from holon_actors.runtime import Engine, PriorityLevel
@@ -57,8 +60,7 @@ class RedisStreamConsumer(Consumer):
         idempotency_store: IdempotencyStore | None = None,
     ) -> None:
         check_seconds("min_idle", min_idle)
-        if dlq == stream:
-            raise ConfigError(f"dlq={dlq!r}: not the stream itself, or each letter would fail anew")
+        warn_of_own_letters(dlq, stream)
         settings = ConsumerSettings.of(
             flow,
             owner="RedisStreamConsumer",
