@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Any, Protocol
 
 from holon_transports import codec
@@ -85,7 +85,7 @@ class StoredAnswers:
             reason = f"it cannot be used with an idempotency key: {error}"
             return Answer(Code.INVALID_INPUT, error=FlowInputError(served.name, None, reason))
         try:
-            record = await self._taken(key, fingerprint, served, call.timeout)
+            record = await self._take(key, fingerprint, served, call.timeout)
         except Exception as error:  # noqa: BLE001  # whatever a store raises
             _logger.warning("an idempotency key could not be looked up: %r", error)
             away = StoreUnavailable(STORE_RETRY_S)
@@ -104,13 +104,13 @@ class StoredAnswers:
             return answer
         return await self._stored(key, answer)
 
-    async def _taken(
+    async def _take(
         self, key: str, fingerprint: str, served: ServedFlow, timeout_s: float | None
     ) -> Record | None:
         """Take a key, or return its record. The store is not interrupted if the caller gives up:
         it may have taken the key, and the call would seem lost though it has never begun.
         """
-        taking = asyncio.ensure_future(self._take(key, fingerprint, served))
+        taking = asyncio.ensure_future(self._begin(key, fingerprint, served))
         try:
             async with asyncio.timeout(timeout_s):
                 return await asyncio.shield(taking)
@@ -120,15 +120,17 @@ class StoredAnswers:
             freeing.add_done_callback(self._freeing.pop)
             raise
 
-    async def _take(self, key: str, fingerprint: str, served: ServedFlow) -> Record | None:
+    async def _begin(self, key: str, fingerprint: str, served: ServedFlow) -> Record | None:
         async with self._in_time():
             return await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
 
     async def _free(self, key: str, taking: Awaitable[Record | None]) -> None:
         """Free a key once it is taken. If the store does not tell, the key may be another's."""
-        with suppress(Exception):
+        try:
             if await taking is None:
                 await self._write(key, frees=True)
+        except Exception as error:  # noqa: BLE001  # whatever a store raises
+            _logger.warning("an idempotency key may stay taken until its hold ends: %r", error)
 
     @asynccontextmanager
     async def _held(self, key: str) -> AsyncIterator[None]:

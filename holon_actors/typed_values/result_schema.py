@@ -18,7 +18,7 @@ class ResultSchema(GenerateJsonSchema):
     """A `schema_generator` for the types of results."""
 
     def field_is_required(self, field: Any, total: bool) -> bool:
-        """An excluded field keeps its place: gRPC numbers the fields in their order."""
+        """Make excluded fields optional. They stay, as gRPC numbers the fields in their order."""
         is_excluded = field["type"] == "model-field" and field.get("serialization_exclude")
         return not is_excluded and super().field_is_required(field, total)
 
