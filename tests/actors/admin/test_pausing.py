@@ -36,6 +36,9 @@ async def test_a_paused_actor_handles_one_message_for_each_step(
     ada = bank.spawn(Account, name="ada", dispatcher=dispatcher)
     assert await ada.ask(Balance()) == 0
     page = await asked(admin, PauseActor("/user/ada"))
+    assert page.paused
+    while page.current is not None:  # a thread answers a moment before it ends the message
+        page = await asked(admin, ReadMailbox("/user/ada"))
     assert page == MailboxPage("/user/ada", paused=True, total=0)
 
     ada.tell(Deposit(5))
