@@ -21,6 +21,8 @@ from collections.abc import Callable, Iterator
 from types import FunctionType
 from typing import Any, Literal, NamedTuple, TypeAlias
 
+from holon_actors.errors import builtin_base
+
 __all__ = ["Describe", "PackedError", "error_text", "pack_error", "type_name", "unpack_error"]
 
 # Pickled forms of one exception. The receiver takes the first one that it can load.
@@ -224,9 +226,7 @@ def _loaded(data: bytes) -> BaseException:
 
 def _made(cls: type[BaseException], args: tuple[Any, ...]) -> BaseException:
     """Make an exception without a call of its own constructor."""
-    maker: Any = cls
-    while maker.__module__ != "builtins":
-        maker = maker.__base__  # with two built-in classes, the one that determines the layout
+    maker = builtin_base(cls)
     error: BaseException = maker.__new__(cls, *args)
     try:
         maker.__init__(error, *args)  # sets the fields of built-in classes, such as `errno`

@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from typing import Any
 
+from holon_actors.util.wire_names import wire_named
+
 # The other two are public as errors of Raft groups, and are here as `serving` needs them, too.
 __all__ = ["ConfigError", "HolonError", "MissingExtra"]
 
-# Where the classes of release 0.1.0 are found in pickles and by other nodes.
+# The module that is public for these errors, and that pickles name.
 _RAFT_ERRORS = "holon_actors.distributed.consensus.errors"
 
 
+@wire_named("holon_actors.errors.HolonError")
 class HolonError(Exception):
     """Base of the errors that Holon itself raises. Exceptions of user code are passed on unchanged.
 
@@ -27,17 +30,30 @@ class HolonError(Exception):
         return (_rebuild, (type(self), self.args, self.__dict__))
 
 
+def builtin_base(cls: type[BaseException]) -> Any:
+    """Return the built-in class whose `__new__` makes instances of an exception class.
+
+    With two built-in bases, only the one that determines the memory layout can.
+    """
+    base: Any = cls
+    while base.__module__ != "builtins":
+        base = base.__base__
+    return base
+
+
 def _rebuild(cls: type[HolonError], args: tuple[Any, ...], facts: dict[str, Any]) -> HolonError:
-    error = cls.__new__(cls, *args)
+    error: HolonError = builtin_base(cls).__new__(cls, *args)
     error.args = args
     error.__dict__.update(facts)
     return error
 
 
+@wire_named("holon_actors.errors.ConfigError")
 class ConfigError(HolonError, ValueError):
     """A setting is out of range or malformed. Correct the named setting and start again."""
 
 
+@wire_named("holon_actors.errors.MissingExtra")
 class MissingExtra(HolonError, ImportError):
     """An optional dependency is not installed. Install the named extra."""
 
@@ -47,6 +63,7 @@ class MissingExtra(HolonError, ImportError):
         self.feature = feature
 
 
+@wire_named("holon_actors.errors.ResultNotJson", "holon_actors.cli.errors.ResultNotJson")
 class ResultNotJson(HolonError, TypeError):
     """A flow's result has no JSON form: return plain data, or convert it in the flow."""
 
@@ -56,12 +73,14 @@ class ResultNotJson(HolonError, TypeError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.errors.RaftError")
 class RaftError(HolonError):
     """Base class of the errors of Raft groups, and of `OutcomeUnknown`."""
 
     __module__ = _RAFT_ERRORS
 
 
+@wire_named("holon_actors.distributed.consensus.errors.OutcomeUnknown")
 class OutcomeUnknown(RaftError, TimeoutError):
     """A command was sent to a Raft group but not answered in time. It may have been applied, or may
     still be. Read the state before sending it again. `reason` says what is known.

@@ -19,6 +19,7 @@ from typing import Literal, TypeAlias
 
 from holon_actors.random_source import RandomSource
 from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Attributes", "SpanKind", "SpanRecord", "Tracer", "current_tracer", "hop"]
 
@@ -35,6 +36,7 @@ _PAUSE = 10_000  # messages until the next look, if there were too many
 _TURN = 64  # messages that an actor handles in one turn, at most
 
 
+@wire_named("holon_actors.tracer.SpanRecord")
 @dataclass(slots=True)  # not frozen, as one is made for each span, and that takes longer
 class SpanRecord:
     """A span that has ended. Times are seconds since 1970."""

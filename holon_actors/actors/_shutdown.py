@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.snapshot import take_snapshot
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
@@ -26,6 +27,7 @@ _KILLS = 3
 _ACKNOWLEDGE_S = 1.0
 
 
+@wire_named("holon_actors.actors._shutdown.ShutdownReport")
 @dataclass(frozen=True, slots=True)
 class ShutdownReport:
     """The paths of the actors that a shutdown has stopped in time, and of the abandoned ones.

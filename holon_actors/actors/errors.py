@@ -12,6 +12,7 @@ import os
 from typing import Self
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "ActorError",
@@ -50,10 +51,12 @@ def _short_text(error: BaseException) -> str:
     return text if len(text) <= _SHORT else f"{text[:_SHORT]}..."
 
 
+@wire_named("holon_actors.actors.errors.ActorError")
 class ActorError(HolonError):
     """Base of the errors of the actor kernel."""
 
 
+@wire_named("holon_actors.actors.errors.ActorStopped")
 class ActorStopped(ActorError, RuntimeError):
     """The actor has ended, and the message will not be answered.
 
@@ -72,6 +75,7 @@ class ActorStopped(ActorError, RuntimeError):
             self.__cause__ = error
 
 
+@wire_named("holon_actors.actors.errors.ActorNotFound")
 class ActorNotFound(ActorStopped):
     """There is no living actor at this address."""
 
@@ -81,6 +85,7 @@ class ActorNotFound(ActorStopped):
         self.reason = "not-found"
 
 
+@wire_named("holon_actors.actors.errors.MailboxFull")
 class MailboxFull(ActorError):
     """A bounded mailbox had no room for the message. Wait and retry, or use `send`."""
 
@@ -90,6 +95,7 @@ class MailboxFull(ActorError):
         self.capacity = capacity
 
 
+@wire_named("holon_actors.actors.errors.AskTimeout")
 class AskTimeout(ActorError, TimeoutError):
     """No answer came in time. The message may still be handled, so retry only idempotent messages.
 
@@ -111,6 +117,7 @@ class AskTimeout(ActorError, TimeoutError):
         self.doing = doing
 
 
+@wire_named("holon_actors.actors.errors.NodeUnreachable")
 class NodeUnreachable(ActorError, ConnectionError):
     """The node of the actor cannot be reached, or was lost before an answer came. The message may
     have been handled, so retry only idempotent messages.
@@ -124,6 +131,7 @@ class NodeUnreachable(ActorError, ConnectionError):
         self.reason = reason
 
 
+@wire_named("holon_actors.actors.errors.RemoteError")
 class RemoteError(ActorError):
     """The handler on another node raised an exception whose class is not known to both nodes.
 
@@ -138,6 +146,7 @@ class RemoteError(ActorError):
         self.traceback_text = traceback_text
 
 
+@wire_named("holon_actors.actors.errors.SpawnRefused")
 class SpawnRefused(ActorError, PermissionError):
     """Another node does not spawn actors of this class. Import the class there, and mark it
     `@remotable`.
@@ -149,6 +158,7 @@ class SpawnRefused(ActorError, PermissionError):
         self.reason = reason
 
 
+@wire_named("holon_actors.actors.errors.AskDeadlock")
 class AskDeadlock(ActorError, RuntimeError):
     """An actor asked itself while it was handling a message, and would have waited for ever. Use
     `tell`.
@@ -162,6 +172,7 @@ class AskDeadlock(ActorError, RuntimeError):
         self.message_type = message_type
 
 
+@wire_named("holon_actors.actors.errors.MessageUnhandled")
 class MessageUnhandled(ActorError, TypeError):
     """The actor does not handle messages of this class.
 
@@ -174,6 +185,7 @@ class MessageUnhandled(ActorError, TypeError):
         self.message_type = message_type
 
 
+@wire_named("holon_actors.actors.errors.AlreadyReplied")
 class AlreadyReplied(ActorError, RuntimeError):
     """The message has been answered already. The first answer counts."""
 
@@ -183,6 +195,7 @@ class AlreadyReplied(ActorError, RuntimeError):
         self.message_type = message_type
 
 
+@wire_named("holon_actors.actors.errors.HandlerCancelled")
 class HandlerCancelled(ActorError):
     """A handler raised a CancelledError, although its actor was not cancelled."""
 
@@ -192,6 +205,7 @@ class HandlerCancelled(ActorError):
         self.message_type = message_type
 
 
+@wire_named("holon_actors.actors.errors.HandlerExited")
 class HandlerExited(ActorError):
     """A handler raised SystemExit or KeyboardInterrupt. Asker and supervisor get this error
     instead.
@@ -203,6 +217,7 @@ class HandlerExited(ActorError):
         self.message_type = message_type
 
 
+@wire_named("holon_actors.actors.errors.NotInHandler")
 class NotInHandler(ActorError, RuntimeError):
     """`reply`, `defer_reply` or `stash` was called while no message was being handled."""
 
@@ -212,6 +227,7 @@ class NotInHandler(ActorError, RuntimeError):
         self.verb = verb
 
 
+@wire_named("holon_actors.actors.errors.NameTaken")
 class NameTaken(ActorError, ValueError):
     """A living sibling has this name. Choose another name, or stop that actor first."""
 
@@ -220,6 +236,7 @@ class NameTaken(ActorError, ValueError):
         self.path = path
 
 
+@wire_named("holon_actors.actors.errors.InvalidAddress")
 class InvalidAddress(ActorError, ValueError):
     """The text is no valid name, or no address of the form
     `holon://system[@endpoint]/path[#uid]`.
@@ -231,6 +248,7 @@ class InvalidAddress(ActorError, ValueError):
         self.reason = reason
 
 
+@wire_named("holon_actors.actors.errors.ActorLimitReached")
 class ActorLimitReached(ActorError, RuntimeError):
     """The system has `max_actors` actors. Raise the limit, or find the code that spawns so many."""
 
@@ -240,6 +258,7 @@ class ActorLimitReached(ActorError, RuntimeError):
         self.limit = limit
 
 
+@wire_named("holon_actors.actors.errors.RestartsExhausted")
 class RestartsExhausted(ActorError):
     """A supervisor has used up its restart budget for a child, and fails itself. `last` is the last
     error of the child.
@@ -257,6 +276,7 @@ class RestartsExhausted(ActorError):
         self.last = last
 
 
+@wire_named("holon_actors.actors.errors.SystemNotRunning")
 class SystemNotRunning(ActorError, RuntimeError):
     """The actor system has no running event loop, or a reference was unpickled where no actor
     system is active. Also raised by systems and engines in a process that was forked after they

@@ -13,6 +13,7 @@ from typing import Any, Self, TypeVar
 from holon_actors.actors import SystemNotRunning
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["BlockedLoop", "EndedByBlock", "Loop"]
 
@@ -22,6 +23,7 @@ T = TypeVar("T")
 _LAST_GRACE_S = 0.2
 
 
+@wire_named("holon_actors.blocking._loop.BlockedLoop")
 class BlockedLoop(HolonError, RuntimeError):
     """A blocking method was called on the event loop that would have to do the work. Use `await`
     there.

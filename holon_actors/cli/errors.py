@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holon_actors.errors import HolonError, ResultNotJson
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.runtime import Span
@@ -33,6 +34,7 @@ class CommandMissing(click.UsageError):
     """A group of commands was called without one. The message is the help of the group."""
 
 
+@wire_named("holon_actors.cli.errors.InputMissing")
 class InputMissing(HolonError, FileNotFoundError):
     """A file named on the command line cannot be read: correct the path."""
 
@@ -43,6 +45,7 @@ class InputMissing(HolonError, FileNotFoundError):
         self.reason = reason
 
 
+@wire_named("holon_actors.cli.errors.InputRejected")
 class InputRejected(HolonError, ValueError):
     """The input was read but cannot be used: correct the part that `where` names."""
 
@@ -52,10 +55,12 @@ class InputRejected(HolonError, ValueError):
         self.reason = reason
 
 
+@wire_named("holon_actors.cli.errors.CaseFileError")
 class CaseFileError(InputRejected):
     """A file of test cases is malformed: correct the case and key that `where` names."""
 
 
+@wire_named("holon_actors.cli.errors.OutputRejected")
 class OutputRejected(HolonError, OSError):
     """An output file cannot be written: choose another path for `option`."""
 
@@ -66,6 +71,7 @@ class OutputRejected(HolonError, OSError):
         self.reason = reason
 
 
+@wire_named("holon_actors.cli.errors.FlowFailed")
 class FlowFailed(HolonError):
     """A flow raised an error, which is the cause. `spans` has the spans of a traced run."""
 
@@ -79,6 +85,7 @@ class FlowFailed(HolonError):
         self.spans = spans
 
 
+@wire_named("holon_actors.cli.errors.FlowTimedOut")
 class FlowTimedOut(HolonError, TimeoutError):
     """The time limit of `--timeout` has passed. `spans` has the spans of a traced run."""
 
@@ -89,14 +96,17 @@ class FlowTimedOut(HolonError, TimeoutError):
         self.spans = spans
 
 
+@wire_named("holon_actors.cli.errors.ClusterNotFound")
 class ClusterNotFound(HolonError, LookupError):
     """No cluster with this name was started on this machine."""
 
 
+@wire_named("holon_actors.cli.errors.ClusterNotStarted")
 class ClusterNotStarted(HolonError, RuntimeError):
     """A process of the cluster has not started, or a cluster with this name runs already."""
 
 
+@wire_named("holon_actors.cli.errors.Interrupted")
 class Interrupted(HolonError):
     """A signal ended the command, which cleaned up before it left."""
 

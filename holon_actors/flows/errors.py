@@ -8,10 +8,12 @@ from a file or module are in `loading_errors`.
 from __future__ import annotations
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 _PATH_KEY = "_holon_flow_path"
 
 
+@wire_named("holon_actors.flows.errors.FlowInputError")
 class FlowInputError(HolonError, TypeError, ValueError):
     """The input does not fit the flow. Correct the input; a retry cannot help.
 
@@ -27,6 +29,7 @@ class FlowInputError(HolonError, TypeError, ValueError):
         super().__init__(f"flow {flow!r}{where}: {reason}")
 
 
+@wire_named("holon_actors.flows.errors.FlowOutputError")
 class FlowOutputError(HolonError, ValueError):
     """A flow returned a value that the flow around it cannot use. Correct the flow.
 
@@ -39,6 +42,7 @@ class FlowOutputError(HolonError, ValueError):
         super().__init__(f"flow {flow!r}: {reason}")
 
 
+@wire_named("holon_actors.flows.errors.FlowTimeout")
 class FlowTimeout(HolonError, TimeoutError):
     """A flow took longer than its `timeout` combinator allows.
 
@@ -51,6 +55,7 @@ class FlowTimeout(HolonError, TimeoutError):
         super().__init__(f"flow {flow!r} took longer than {seconds:g} s")
 
 
+@wire_named("holon_actors.flows.errors.NotAFlow")
 class NotAFlow(HolonError, TypeError):
     """An object that is neither a flow nor callable was given where a flow is needed."""
 

@@ -13,11 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._run import child_path
 from holon_actors.flows._signature_text import signature_text
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
 
+@wire_named("holon_actors.flows.graph.FlowNode")
 @dataclass(frozen=True, slots=True)
 class FlowNode:
     """A flow within a composition."""
@@ -34,6 +36,7 @@ class FlowNode:
     details: dict[str, Any] = field(default_factory=dict, hash=False)  # settings, such as retries
 
 
+@wire_named("holon_actors.flows.graph.FlowEdge")
 @dataclass(frozen=True, slots=True)
 class FlowEdge:
     """A step from `source` to `target`, the ids of two parts of the same composition.
@@ -46,6 +49,7 @@ class FlowEdge:
     target: str
 
 
+@wire_named("holon_actors.flows.graph.FlowGraph")
 @dataclass(frozen=True, slots=True)
 class FlowGraph:
     """The nodes of a flow and the edges between them. The root is first, and each parent precedes

@@ -8,8 +8,10 @@ from __future__ import annotations
 from typing import ClassVar
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 
+@wire_named("holon_actors.flows.loading_errors.FlowLoadError")
 class FlowLoadError(HolonError):
     """A flow could not be loaded. Base class of the other errors here."""
 
@@ -21,12 +23,14 @@ class FlowLoadError(HolonError):
         super().__init__(f"{source}: {reason}")
 
 
+@wire_named("holon_actors.flows.loading_errors.FlowFileNotFound")
 class FlowFileNotFound(FlowLoadError, FileNotFoundError):
     """The file or module does not exist. Correct the path."""
 
     kind: ClassVar[str] = "file-not-found"
 
 
+@wire_named("holon_actors.flows.loading_errors.FlowSyntaxError")
 class FlowSyntaxError(FlowLoadError):
     """The file is not valid Python. `line` is the number of the wrong line, or None."""
 
@@ -38,6 +42,7 @@ class FlowSyntaxError(FlowLoadError):
         super().__init__(source, f"not valid Python{at}: {error.msg}")
 
 
+@wire_named("holon_actors.flows.loading_errors.FlowImportError")
 class FlowImportError(FlowLoadError, ImportError):
     """The file raised an error while it was imported. The error is the cause; `line` is the line of
     the file where it happened, or None. `inner` is the place in a module that the file imports, if
@@ -56,6 +61,7 @@ class FlowImportError(FlowLoadError, ImportError):
         super().__init__(source, f"raised while loading{at}: {what}")
 
 
+@wire_named("holon_actors.flows.loading_errors.NoFlows")
 class NoFlows(FlowLoadError, LookupError):
     """The file can be imported but defines no flow. Decorate a function with `@flow`."""
 
@@ -65,6 +71,7 @@ class NoFlows(FlowLoadError, LookupError):
         super().__init__(source, f"defines no flows; {advice}")
 
 
+@wire_named("holon_actors.flows.loading_errors.AmbiguousFlow")
 class AmbiguousFlow(FlowLoadError, LookupError):
     """The file has several flows and the caller named none. `names` lists them."""
 
@@ -76,6 +83,7 @@ class AmbiguousFlow(FlowLoadError, LookupError):
         super().__init__(source, f"several flows, name one as {source}:NAME: {listed}")
 
 
+@wire_named("holon_actors.flows.loading_errors.FlowNotFound")
 class FlowNotFound(FlowLoadError, LookupError):
     """The file has no flow of this name. `names` lists its flows."""
 

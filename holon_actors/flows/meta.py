@@ -7,11 +7,13 @@ from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 Isolation = Literal["inline", "loop", "thread", "process", "auto"]
 ISOLATIONS: tuple[str, ...] = get_args(Isolation)
 
 
+@wire_named("holon_actors.flows.meta.FlowMeta")
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FlowMeta:
     """Metadata of one flow, given to `flow(...)` or taken from its function.

@@ -12,10 +12,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Generic, Literal, NoReturn, TypeVar
 
+from holon_actors.util.wire_names import wire_named
+
 T_co = TypeVar("T_co", covariant=True)
 D = TypeVar("D")
 
 
+@wire_named("holon_actors.flows.results.Ok")
 @dataclass(frozen=True, slots=True)
 class Ok(Generic[T_co]):
     """The outcome of a flow that returned `value`."""
@@ -36,6 +39,7 @@ class Ok(Generic[T_co]):
         return self.value
 
 
+@wire_named("holon_actors.flows.results.Err")
 @dataclass(frozen=True, slots=True)
 class Err:
     """The outcome of a flow that raised `error`."""

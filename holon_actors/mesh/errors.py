@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "CallTimeout",
@@ -15,6 +16,7 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.mesh.errors.MeshError")
 class MeshError(HolonError):
     """Base of the errors of calls to services. `service` is its name, `endpoints` those tried."""
 
@@ -26,14 +28,17 @@ class MeshError(HolonError):
         super().__init__(f"service {service!r}: {text}{tried}")
 
 
+@wire_named("holon_actors.mesh.errors.ServiceNotFound")
 class ServiceNotFound(MeshError, LookupError):
     """No node that is known offers the service, or none in this version."""
 
 
+@wire_named("holon_actors.mesh.errors.NoHealthyEndpoint")
 class NoHealthyEndpoint(MeshError, ConnectionError):
     """All nodes that offer the service were out of reach or ending. The call has had no effect."""
 
 
+@wire_named("holon_actors.mesh.errors.ServiceOverloaded")
 class ServiceOverloaded(MeshError):
     """The nodes refused the call, as they have too much to do. It has had no effect. Try again
     after `retry_after` seconds.
@@ -46,5 +51,6 @@ class ServiceOverloaded(MeshError):
         self.retry_after = retry_after
 
 
+@wire_named("holon_actors.mesh.errors.CallTimeout")
 class CallTimeout(MeshError, TimeoutError):
     """No answer came in time. The flow may have run."""

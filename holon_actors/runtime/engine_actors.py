@@ -27,6 +27,7 @@ from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.messages import AddExecutors, RemoveExecutor
 from holon_actors.runtime.scheduler import Scheduler
 from holon_actors.runtime.stats import EngineStats
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 __all__ = ["EngineActor", "EngineSupervisor", "Execute", "GetStats", "WatchFlows"]
 
 
+@wire_named("holon_actors.runtime.front.Execute")
 @dataclass(frozen=True, slots=True)
 class Execute(Request[object]):
     """Ask an engine's actor to run a flow; the reply is its result. Only for actors in the same
@@ -47,7 +49,7 @@ class Execute(Request[object]):
     isolation: Isolation | None = None
 
 
-@message
+@message(name="holon_actors.runtime.front.GetStats")
 class GetStats(Request[EngineStats]):
     """Ask an engine's actor for its `EngineStats`."""
 

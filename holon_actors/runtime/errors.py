@@ -16,6 +16,7 @@ import signal as _signal
 from typing import Any
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "CpuTimeExceeded",
@@ -41,14 +42,12 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.runtime.errors.EngineError")
 class EngineError(HolonError):
     """Base class of the errors of the runtime. They can be pickled with their attributes."""
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        # By default, pickle would call the constructor with the message alone.
-        return _rebuild, (type(self), self.args, self.__dict__)
 
-
+@wire_named("holon_actors.runtime.errors.EngineClosed")
 class EngineClosed(EngineError, RuntimeError):
     """The engine does not accept work: it has not been started, or is shutting down or closed."""
 
@@ -58,6 +57,7 @@ class EngineClosed(EngineError, RuntimeError):
         self.state = state
 
 
+@wire_named("holon_actors.runtime.errors.EngineOverloaded")
 class EngineOverloaded(EngineError):
     """The queue is full and the flow was not accepted. Submit it again after `retry_after`
     seconds. `by_rate` is true if flows wait for the engine's `rate_limit`, and not for each other.
@@ -72,6 +72,7 @@ class EngineOverloaded(EngineError):
         self.by_rate = by_rate
 
 
+@wire_named("holon_actors.runtime.errors.ExecutionTimeout")
 class ExecutionTimeout(EngineError, TimeoutError):
     """The execution did not finish within its timeout of `timeout_s` seconds. `stage` is its status
     at that time, "queued" or "running".
@@ -84,6 +85,7 @@ class ExecutionTimeout(EngineError, TimeoutError):
         self.stage = stage
 
 
+@wire_named("holon_actors.runtime.errors.ExecutionCancelled")
 class ExecutionCancelled(EngineError, RuntimeError):
     """The execution that an actor or thread was waiting for has been cancelled."""
 
@@ -92,6 +94,7 @@ class ExecutionCancelled(EngineError, RuntimeError):
         self.execution = execution
 
 
+@wire_named("holon_actors.runtime.errors.MemoryLimitExceeded")
 class MemoryLimitExceeded(EngineError, MemoryError):
     """The flow needed more memory than its worker process may use. Sizes are in bytes."""
 
@@ -103,6 +106,7 @@ class MemoryLimitExceeded(EngineError, MemoryError):
         self.used_bytes = used_bytes
 
 
+@wire_named("holon_actors.runtime.errors.CpuTimeExceeded")
 class CpuTimeExceeded(EngineError):
     """The flow used more processor time than `limit_s`, the seconds allowed for one execution."""
 
@@ -112,6 +116,7 @@ class CpuTimeExceeded(EngineError):
         self.limit_s = limit_s
 
 
+@wire_named("holon_actors.runtime.errors.FlowExited")
 class FlowExited(EngineError):
     """The flow called `sys.exit()`, or raised SystemExit or KeyboardInterrupt. Its caller gets this
     error instead, as either of the two would end the whole program. Servers answer so too if the
@@ -127,6 +132,7 @@ class FlowExited(EngineError):
         self.code: Any = getattr(error, "code", None)
 
 
+@wire_named("holon_actors.runtime.errors.WorkerCrashed")
 class WorkerCrashed(EngineError, RuntimeError):
     """The worker process died while running the flow, which may have done part of its work.
 
@@ -143,6 +149,7 @@ class WorkerCrashed(EngineError, RuntimeError):
         self.exit_code = exit_code
 
 
+@wire_named("holon_actors.runtime.errors.WorkerStartError")
 class WorkerStartError(EngineError, RuntimeError):
     """A worker process could not be started, or ended before it was ready."""
 
@@ -151,6 +158,7 @@ class WorkerStartError(EngineError, RuntimeError):
         self.reason = reason
 
 
+@wire_named("holon_actors.runtime.errors.ExecutorCrashed")
 class ExecutorCrashed(EngineError, RuntimeError):
     """The executor actor failed or was killed while it ran the flow. It has been replaced."""
 
@@ -161,6 +169,7 @@ class ExecutorCrashed(EngineError, RuntimeError):
         self.reason = reason
 
 
+@wire_named("holon_actors.runtime.errors.WrongIsolation")
 class WrongIsolation(EngineError, TypeError):
     """The flow cannot run with the requested isolation. Choose another."""
 
@@ -171,6 +180,7 @@ class WrongIsolation(EngineError, TypeError):
         self.reason = reason
 
 
+@wire_named("holon_actors.runtime.errors.WrongThread")
 class WrongThread(EngineError, RuntimeError):
     """The engine was used in the wrong thread: outside of its event loop, or with a blocking call
     on it.
@@ -182,6 +192,7 @@ class WrongThread(EngineError, RuntimeError):
         self.reason = reason
 
 
+@wire_named("holon_actors.runtime.errors.NotPicklable")
 class NotPicklable(EngineError, TypeError):
     """Base class of the errors for values that cannot be sent between processes. `type_name` is the
     type of the value.
@@ -198,24 +209,28 @@ class NotPicklable(EngineError, TypeError):
         self.reason = reason
 
 
+@wire_named("holon_actors.runtime.errors.UnpicklableFlow")
 class UnpicklableFlow(NotPicklable):
     """The flow, or a value in its closure, cannot be sent to a worker process."""
 
     what = "code"
 
 
+@wire_named("holon_actors.runtime.errors.UnpicklableInput")
 class UnpicklableInput(NotPicklable):
     """The input cannot be sent to a worker process."""
 
     what = "input"
 
 
+@wire_named("holon_actors.runtime.errors.UnpicklableResult")
 class UnpicklableResult(NotPicklable):
     """The flow succeeded in its worker process, but its result cannot be sent back."""
 
     what = "result"
 
 
+@wire_named("holon_actors.runtime.errors.RemoteFlowError")
 class RemoteFlowError(EngineError, RuntimeError):
     """The flow raised an error in a worker process that cannot be rebuilt in this process.
 
@@ -228,17 +243,6 @@ class RemoteFlowError(EngineError, RuntimeError):
         self.type_name = type_name
         self.message = message
         self.traceback = traceback
-
-
-def _rebuild(cls: type[EngineError], args: tuple[Any, ...], facts: dict[str, Any]) -> EngineError:
-    # With two built-in base classes, only `__new__` of the one with the larger layout works.
-    maker: Any = cls
-    while maker.__module__ != "builtins":
-        maker = maker.__base__
-    error: EngineError = maker.__new__(cls, *args)
-    error.args = args
-    error.__dict__.update(facts)
-    return error
 
 
 def annotate(error: BaseException, note: str) -> None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
 from holon_actors.runtime.options import check_number, check_whole
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["RateLimit", "TokenBucket"]
 
@@ -17,6 +18,7 @@ __all__ = ["RateLimit", "TokenBucket"]
 _ALMOST_ONE = 1 - 1e-4
 
 
+@wire_named("holon_actors.runtime.limits.RateLimit")
 @dataclass(frozen=True)
 class RateLimit:
     """At most `max_requests` starts per `interval` seconds on average, and at most `burst` starts

@@ -28,6 +28,7 @@ from holon_actors.runtime.errors import (
     annotate,
 )
 from holon_actors.runtime.options import check_number, check_whole
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ErrorRecovery", "RetryBudget", "RetryLedger"]
 
@@ -42,6 +43,7 @@ _FAILS_AGAIN = (
 )
 
 
+@wire_named("holon_actors.runtime.recovery.RetryBudget")
 @dataclass(frozen=True, kw_only=True)
 class RetryBudget:
     """The number of retries that an engine may add to its load.
@@ -66,6 +68,7 @@ class RetryBudget:
             raise ConfigError(f"RetryBudget(window={self.window}): more than 0 seconds")
 
 
+@wire_named("holon_actors.runtime.recovery.ErrorRecovery")
 @dataclass(frozen=True)
 class ErrorRecovery:
     """Runs failed executions again, each at most `max_retries` times.

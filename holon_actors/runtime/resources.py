@@ -15,10 +15,12 @@ from typing import Protocol
 from holon_actors.errors import ConfigError
 from holon_actors.runtime.options import check_number
 from holon_actors.typed_values.units import parse_duration, parse_size
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ResourceGate", "ResourceLimits", "Usage", "UsageProbe"]
 
 
+@wire_named("holon_actors.runtime.resources.ResourceLimits")
 @dataclass(frozen=True, kw_only=True)
 class ResourceLimits:
     """Limits of one engine. None means no limit. Raises `ConfigError` if a value is out of range.

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from holon_actors.util.wire_names import wire_named
+
 __all__ = ["Counters", "EngineStats", "LeaseInfo"]
 
 
@@ -23,6 +25,7 @@ class Counters:
     worker_crashes: int = 0
 
 
+@wire_named("holon_actors.runtime.stats.LeaseInfo")
 @dataclass(frozen=True, slots=True)
 class LeaseInfo:
     """An occupied slot."""
@@ -36,6 +39,7 @@ class LeaseInfo:
     age: float  # seconds since the start of the current execution
 
 
+@wire_named("holon_actors.runtime.stats.EngineStats")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EngineStats:
     """The state of one engine at a moment. The counts are numbers of executions."""

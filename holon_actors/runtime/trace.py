@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from holon_actors.deprecation import deprecated
 from holon_actors.flows.probe import active_probe
 from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
@@ -25,6 +26,7 @@ __all__ = ["Span", "SpanRecorder", "Trace"]
 _STRIDE = 0x9E3779B97F4A7C15  # odd, so that no two spans of a trace get the same id
 
 
+@wire_named("holon_actors.runtime.trace.Span")
 @dataclass(frozen=True, slots=True)
 class Span:
     """A single run of one node of a flow."""

@@ -9,10 +9,12 @@ from typing import Any
 
 from holon_actors.runtime import PriorityLevel
 from holon_actors.runtime.trace_context import TraceContext
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Answer", "Call", "Code"]
 
 
+@wire_named("holon_actors.serving.call.Call")
 @dataclass(kw_only=True)  # not frozen, as one is made for each call, and that takes longer
 class Call:
     """The request of a caller."""
@@ -37,6 +39,7 @@ class Call:
     stores_failure: bool = True  # False: a failure of the flow frees the key for the next attempt
 
 
+@wire_named("holon_actors.serving.call.Code")
 class Code(enum.StrEnum):
     """The outcome of a call. Each protocol maps the codes to its own statuses."""
 
@@ -58,6 +61,7 @@ class Code(enum.StrEnum):
         return self in (Code.OVERLOADED, Code.DRAINING)
 
 
+@wire_named("holon_actors.serving.call.Answer")
 @dataclass(frozen=True, slots=True)
 class Answer:
     """The result of a flow, or the error, with the seconds after which to ask again."""

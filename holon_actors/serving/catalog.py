@@ -10,12 +10,14 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
 from holon_actors.runtime.streaming import is_generator
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Catalog", "Flows", "ServedFlow"]
 
 Flows = Mapping[str, Any] | Iterable[Any] | Callable[..., Any]
 
 
+@wire_named("holon_actors.serving.catalog.ServedFlow")
 @dataclass(frozen=True, slots=True)
 class ServedFlow:
     """A flow under the name that callers use."""

@@ -14,10 +14,12 @@ from functools import lru_cache
 from typing import Any
 
 from holon_actors.flows import Flow, coerce_input, flow
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Batch", "Part", "each"]
 
 
+@wire_named("holon_actors.serving.each.Batch")
 @dataclass(slots=True)
 class Batch:
     """Inputs of a flow. It may be stopped between two of them, from another thread too."""
@@ -32,6 +34,7 @@ class Batch:
         return Batch, (self.inputs, time.monotonic, self.seconds)
 
 
+@wire_named("holon_actors.serving.each.Part")
 @dataclass(slots=True)
 class Part:
     """The results of the first inputs of a batch, up to the first error."""

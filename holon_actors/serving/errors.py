@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 
 from holon_actors import errors
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "FlowNotServed",
@@ -26,10 +27,12 @@ def listed(versions: Collection[str | None]) -> str:
     return ", ".join([*texts, "one without a version"] if None in versions else texts)
 
 
+@wire_named("holon_actors.serving.errors.ServingError")
 class ServingError(HolonError):
     """Base of the errors of serving."""
 
 
+@wire_named("holon_actors.serving.errors.FlowNotServed")
 class FlowNotServed(ServingError, LookupError):
     """No flow of this name and version is served here. `served` has the names that are, `versions`
     those of this flow.
@@ -54,6 +57,7 @@ class FlowNotServed(ServingError, LookupError):
         self.versions = tuple(versions)
 
 
+@wire_named("holon_actors.serving.errors.NameNeeded")
 class NameNeeded(ServingError, ValueError):
     """A flow without a name of its own is to be served. Give it one: `flows={"name": flow}`."""
 
@@ -63,6 +67,7 @@ class NameNeeded(ServingError, ValueError):
         )
 
 
+@wire_named("holon_actors.serving.errors.StreamNeeded")
 class StreamNeeded(ServingError, TypeError):
     """The flow is a generator, and was called for a result. Read its items with `stream`."""
 
@@ -71,6 +76,7 @@ class StreamNeeded(ServingError, TypeError):
         self.flow = flow
 
 
+@wire_named("holon_actors.serving.errors.ServerDraining")
 class ServerDraining(ServingError, RuntimeError):
     """The server takes no new calls, as it is about to end. The call has not begun: another server
     can take it.
@@ -81,6 +87,7 @@ class ServerDraining(ServingError, RuntimeError):
         self.retry_after = retry_after
 
 
+@wire_named("holon_actors.serving.errors.StoreUnavailable")
 class StoreUnavailable(ServingError, ConnectionError):
     """The store of idempotency keys does not answer. The call has not begun: ask again later."""
 
@@ -89,6 +96,7 @@ class StoreUnavailable(ServingError, ConnectionError):
         self.retry_after = retry_after
 
 
+@wire_named("holon_actors.serving.errors.KeyInUse")
 class KeyInUse(ServingError, RuntimeError):
     """A call with the same idempotency key is under way. Ask again later for its answer."""
 
@@ -97,6 +105,7 @@ class KeyInUse(ServingError, RuntimeError):
         self.key = key
 
 
+@wire_named("holon_actors.serving.errors.KeyReused")
 class KeyReused(ServingError, ValueError):
     """The idempotency key was used for another flow or input. Each call needs a key of its own."""
 
@@ -105,6 +114,7 @@ class KeyReused(ServingError, ValueError):
         self.key = key
 
 
+@wire_named("holon_actors.serving.errors.OutcomeUnknown")
 class OutcomeUnknown(ServingError, errors.OutcomeUnknown):
     """The server that ran the flow was lost, or the call was given up. The flow may have run, and
     is not run again, as that could do harm.

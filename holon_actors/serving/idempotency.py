@@ -12,9 +12,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Literal, Protocol
 
+from holon_actors.util.wire_names import wire_named
+
 __all__ = ["IdempotencyStore", "MemoryStore", "Record"]
 
 
+@wire_named("holon_actors.serving.idempotency.Record")
 @dataclass(frozen=True, slots=True)
 class Record:
     """The record of a key.

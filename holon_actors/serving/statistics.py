@@ -10,6 +10,7 @@ from itertools import accumulate
 from operator import add
 
 from holon_actors.serving.call import Code
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["BOUNDS_S", "FlowStatistics"]
 
@@ -17,6 +18,7 @@ __all__ = ["BOUNDS_S", "FlowStatistics"]
 BOUNDS_S = tuple(base * 10.0**power for power in range(-4, 2) for base in (1.0, 2.5, 5.0))
 
 
+@wire_named("holon_actors.serving.statistics.FlowStatistics")
 @dataclass(slots=True)
 class FlowStatistics:
     """Counts of one flow. They never decrease."""

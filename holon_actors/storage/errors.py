@@ -7,6 +7,7 @@ import os
 from typing import Any
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "DiskFull",
@@ -23,6 +24,7 @@ __all__ = [
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
+@wire_named("holon_actors.storage.errors.StorageError")
 class StorageError(HolonError, OSError):
     """An operation on the disk failed: stop relying on the file, or try again if that is safe.
 
@@ -43,14 +45,17 @@ class StorageError(HolonError, OSError):
         return (type(self), (self.path, self.operation, self.errno, self.reason))
 
 
+@wire_named("holon_actors.storage.errors.DiskFull")
 class DiskFull(StorageError):
     """The disk is full: free some space. Nothing or a part of the data was written."""
 
 
+@wire_named("holon_actors.storage.errors.FileMissing")
 class FileMissing(StorageError, FileNotFoundError):
     """No file has this name: create the file, or correct the name."""
 
 
+@wire_named("holon_actors.storage.errors.SyncFailed")
 class SyncFailed(StorageError):
     """A sync failed, so the durable content of the file is unknown: recover from another copy.
 
@@ -59,10 +64,12 @@ class SyncFailed(StorageError):
     """
 
 
+@wire_named("holon_actors.storage.errors.DiskLocked")
 class DiskLocked(StorageError):
     """Another process uses the folder: end that process, or use another folder."""
 
 
+@wire_named("holon_actors.storage.errors.StorageClosed")
 class StorageClosed(HolonError, ValueError):
     """A file or disk was used after `close`: a mistake of the calling code."""
 
@@ -72,6 +79,7 @@ class StorageClosed(HolonError, ValueError):
         self.operation = operation
 
 
+@wire_named("holon_actors.storage.errors.InvalidFileName")
 class InvalidFileName(HolonError, ValueError):
     """A file name that could lead out of the folder, or that some systems do not accept."""
 

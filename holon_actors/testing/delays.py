@@ -13,12 +13,14 @@ from typing import TypeAlias
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.chance import US, S, steps_between
 from holon_actors.testing._choices.tape import Stream
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Constant", "Delay", "Exponential", "Uniform"]
 
 _STEPS = 1 << 16  # values of the draw for an exponential delay; limits its tail to 11 means
 
 
+@wire_named("holon_actors.testing.delays.Constant")
 @dataclass(frozen=True)
 class Constant:
     """A delay of always `s` seconds. Raises `ConfigError` if `s` is negative or infinite."""
@@ -33,6 +35,7 @@ class Constant:
         return round(self.s * S)
 
 
+@wire_named("holon_actors.testing.delays.Uniform")
 @dataclass(frozen=True)
 class Uniform:
     """A delay from `low_s` to `high_s` seconds, all equally likely. Raises `ConfigError` if `low_s`
@@ -56,6 +59,7 @@ class Uniform:
         return self._low_ns + US * stream.draw(label, self._bound)
 
 
+@wire_named("holon_actors.testing.delays.Exponential")
 @dataclass(frozen=True)
 class Exponential:
     """A delay of `low_s` seconds and an exponentially distributed part with the mean `mean_s`: most

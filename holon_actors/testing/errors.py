@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "AskCycle",
@@ -32,6 +33,7 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.testing.errors.InvalidHistory")
 class InvalidHistory(HolonError, ValueError):
     """An impossible history of calls: correct the way in which it is recorded.
 
@@ -44,6 +46,7 @@ class InvalidHistory(HolonError, ValueError):
         super().__init__(f"{operation}: {reason}")
 
 
+@wire_named("holon_actors.testing.errors.UnknownCall")
 class UnknownCall(HolonError, ValueError):
     """A call that the model does not know: correct the call, or use another model.
 
@@ -57,6 +60,7 @@ class UnknownCall(HolonError, ValueError):
         super().__init__(f"{model} does not know the call {call!r}; it knows {known}")
 
 
+@wire_named("holon_actors.testing.errors.TapeMismatch")
 class TapeMismatch(HolonError, RuntimeError):
     """The program no longer makes the choices of the tape: run it from the seed again.
 
@@ -76,6 +80,7 @@ class TapeMismatch(HolonError, RuntimeError):
         )
 
 
+@wire_named("holon_actors.testing.errors.TapeMalformed")
 class TapeMalformed(HolonError, ValueError):
     """A text that is not a tape: correct or discard it. Attribute: `reason`."""
 
@@ -84,6 +89,7 @@ class TapeMalformed(HolonError, ValueError):
         super().__init__(f"not a tape: {reason}")
 
 
+@wire_named("holon_actors.testing.errors.SimulationDeadlock")
 class SimulationDeadlock(HolonError, RuntimeError):
     """The run cannot continue, as no callback is ready and no timer is set: look at what each task
     waits for.
@@ -98,6 +104,7 @@ class SimulationDeadlock(HolonError, RuntimeError):
         super().__init__(f"at {time_s:g} s nothing is ready and no timer is set; waiting:{lines}")
 
 
+@wire_named("holon_actors.testing.errors.StepLimitReached")
 class StepLimitReached(HolonError, RuntimeError):
     """The run did not end within the limit of steps: look for an endless loop, or raise
     `steps_max`.
@@ -119,6 +126,7 @@ class StepLimitReached(HolonError, RuntimeError):
         )
 
 
+@wire_named("holon_actors.testing.errors.TimeLimitReached")
 class TimeLimitReached(HolonError, RuntimeError):
     """The run did not end in time: look at what each task waits for, or raise `time_max`.
 
@@ -132,6 +140,7 @@ class TimeLimitReached(HolonError, RuntimeError):
         super().__init__(f"not done after {limit_s:g} s of virtual time; waiting:{lines}")
 
 
+@wire_named("holon_actors.testing.errors.SimulationNotRunning")
 class SimulationNotRunning(HolonError, RuntimeError):
     """An operation that needs a running simulation: use it in the scenario."""
 
@@ -139,6 +148,7 @@ class SimulationNotRunning(HolonError, RuntimeError):
         super().__init__("the simulation is not running: do this in the scenario given to run()")
 
 
+@wire_named("holon_actors.testing.errors.ExpectationFailed")
 class ExpectationFailed(HolonError, AssertionError):
     """A probe received a different message than expected, or none.
 
@@ -154,6 +164,7 @@ class ExpectationFailed(HolonError, AssertionError):
         super().__init__(f"expected {wanted or f'nothing for {within:g} s'}, but {came}")
 
 
+@wire_named("holon_actors.testing.errors.NotInTime")
 class NotInTime(HolonError, AssertionError):
     """A condition of `eventually` did not become true. Attributes: `text`, and `within`,
     seconds.
@@ -165,6 +176,7 @@ class NotInTime(HolonError, AssertionError):
         super().__init__(f"not true within {within:g} s: {text}")
 
 
+@wire_named("holon_actors.testing.errors.NotDeterministic")
 class NotDeterministic(HolonError, RuntimeError):
     """Two runs of one seed differ: look for a clock, a random source or an order of a set that the
     simulation does not control.
@@ -178,6 +190,7 @@ class NotDeterministic(HolonError, RuntimeError):
         super().__init__(f"two runs of seed {seed} differ: {difference}")
 
 
+@wire_named("holon_actors.testing.errors.LivenessFailed")
 class LivenessFailed(HolonError, AssertionError):
     """The liveness check did not succeed in time after all faults had ended. Attribute: `within`,
     virtual seconds.
@@ -188,6 +201,7 @@ class LivenessFailed(HolonError, AssertionError):
         super().__init__(f"no progress within {within:g} s after all faults had ended")
 
 
+@wire_named("holon_actors.testing.errors.AskCycle")
 class AskCycle(HolonError, RuntimeError):
     """Actors wait for one another in a circle, each in its handler: let one of the actors use
     `tell`, or receive the answer as a message.
@@ -202,6 +216,7 @@ class AskCycle(HolonError, RuntimeError):
         super().__init__(f"actors wait for one another in a circle:{lines}")
 
 
+@wire_named("holon_actors.testing.errors.UnknownNode")
 class UnknownNode(HolonError, LookupError):
     """The simulation has no node with this name: create it with `sim.node(name)` first.
 
@@ -214,6 +229,7 @@ class UnknownNode(HolonError, LookupError):
         super().__init__(f"no node {name!r}; there are {', '.join(self.known) or 'none'}")
 
 
+@wire_named("holon_actors.testing.errors.InvariantBroken")
 class InvariantBroken(HolonError, AssertionError):
     """A condition of `always` became false. Attributes: `text` and `time_s`, virtual seconds."""
 
@@ -223,6 +239,7 @@ class InvariantBroken(HolonError, AssertionError):
         super().__init__(f"at {time_s:g} s no longer true: {text}")
 
 
+@wire_named("holon_actors.testing.errors.RealWorldRefused")
 class RealWorldRefused(HolonError, RuntimeError):
     """The program used something outside of the simulation, such as a socket or a thread: use the
     replacement that the message names.
@@ -236,6 +253,7 @@ class RealWorldRefused(HolonError, RuntimeError):
         super().__init__(f"{operation} is not available in a simulation: {instead}")
 
 
+@wire_named("holon_actors.testing.errors.UnhandledErrors")
 class UnhandledErrors(HolonError, RuntimeError):
     """Callbacks or tasks failed, and nothing handled the errors: handle them where they arise.
 

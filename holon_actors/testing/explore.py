@@ -26,6 +26,7 @@ from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.errors import LivenessFailed, NotDeterministic
 from holon_actors.testing.failure import Run, SimulationFailure
 from holon_actors.testing.simulation import Scenario, Simulation, refuse_running_loop
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Exploration", "Liveness", "explore", "lively"]
 
@@ -37,6 +38,7 @@ _EXITS = (KeyboardInterrupt, SystemExit, GeneratorExit)
 _TEST_ENDS = {"Skipped", "XFailed", "Exit", "UnsatisfiedAssumption", "StopTest"}
 
 
+@wire_named("holon_actors.testing.explore.Exploration")
 @dataclass(frozen=True, slots=True)
 class Exploration:
     """The result of an exploration without a failure.

@@ -12,6 +12,7 @@ from typing import Any
 from holon_actors.errors import HolonError
 from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.trace import Trace
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Run", "SimulationFailure"]
 
@@ -20,6 +21,7 @@ _DRAWN = 25
 _CHOICES_SHOWN = 12
 
 
+@wire_named("holon_actors.testing.failure.Run")
 @dataclass(frozen=True, slots=True)
 class Run:
     """A failing run, with its error, trace, tape and fault plan (or None)."""
@@ -30,6 +32,7 @@ class Run:
     faults: Any = None
 
 
+@wire_named("holon_actors.testing.failure.SimulationFailure")
 class SimulationFailure(HolonError, AssertionError):
     """A scenario fails under this seed: repeat the run with the line in `replay`, and look at the
     trace.

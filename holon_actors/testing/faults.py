@@ -19,6 +19,7 @@ from holon_actors.testing._choices.tape import Stream
 from holon_actors.testing._text.showing import short_repr
 from holon_actors.testing.delays import Constant, Delay, Exponential, Uniform
 from holon_actors.testing.profiles import DiskProfile, LinkProfile
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["PARTITION_KINDS", "FaultPlan", "Swarm"]
 
@@ -57,6 +58,7 @@ _PROBABILITIES = (
 )
 
 
+@wire_named("holon_actors.testing.faults.FaultPlan")
 @dataclass(frozen=True, kw_only=True, repr=False)
 class FaultPlan:
     """The faults of a run. The default has none.
@@ -248,6 +250,7 @@ _WORST = FaultPlan(
 _HALVINGS = 5  # strengths from 1 down to 1/16 of the worst
 
 
+@wire_named("holon_actors.testing.faults.Swarm")
 @dataclass(frozen=True, kw_only=True)
 class Swarm:
     """A source of random fault plans, made by `FaultPlan.swarm`. `worst` is the plan with all

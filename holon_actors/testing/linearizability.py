@@ -25,6 +25,7 @@ from typing import Any, Protocol, TypeVar
 
 from holon_actors.testing._history.history import Operation, OperationHistory
 from holon_actors.testing._history.search import Search
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Model", "Operation", "Verdict", "check_linearizable"]
 
@@ -49,6 +50,7 @@ class Model(Protocol[S]):
         ...
 
 
+@wire_named("holon_actors.testing.linearizability.Verdict")
 @dataclass(frozen=True)
 class Verdict:
     """The result of a check, true if the history is linearizable.

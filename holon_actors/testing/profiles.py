@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from holon_actors.errors import ConfigError
 from holon_actors.testing._text.showing import short_repr
 from holon_actors.testing.delays import Constant, Delay, Exponential, Uniform
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DiskProfile", "LinkProfile", "LinkStatistics"]
 
@@ -14,6 +15,7 @@ __all__ = ["DiskProfile", "LinkProfile", "LinkStatistics"]
 _SHORT = Uniform(0.000_1, 0.001)
 
 
+@wire_named("holon_actors.testing.profiles.LinkProfile")
 @dataclass(frozen=True, kw_only=True, repr=False)
 class LinkProfile:
     """The behaviour of one direction between two nodes. By default there are no faults: everything
@@ -60,6 +62,7 @@ class LinkProfile:
         return short_repr(self)
 
 
+@wire_named("holon_actors.testing.profiles.LinkStatistics")
 @dataclass(frozen=True, kw_only=True)
 class LinkStatistics:
     """The counts of one direction between two nodes, in sends.
@@ -88,6 +91,7 @@ class LinkStatistics:
 _PROMPT = Constant(0.001)
 
 
+@wire_named("holon_actors.testing.profiles.DiskProfile")
 @dataclass(frozen=True, kw_only=True, repr=False)
 class DiskProfile:
     """The behaviour of a node's disk. By default a crash keeps all synced data, loses all other

@@ -15,6 +15,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.testing._kernel.recording import Note
 from holon_actors.testing._text.describe import describe, describe_ref
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Event", "Trace"]
 
@@ -23,6 +24,7 @@ _MESSAGES = ("sent", "asked", "arrived", "handled", "answered")
 _ARROWS = {"sent": "->>", "arrived": "->>", "asked": "->>", "answered": "-->>", "dropped": "-x"}
 
 
+@wire_named("holon_actors.testing.trace.Event")
 @dataclass(frozen=True, slots=True)
 class Event:
     """An event of a simulated run. Its texts are the same in every process.

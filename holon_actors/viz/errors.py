@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["GraphvizFailed", "GraphvizMissing"]
 
 
+@wire_named("holon_actors.viz.errors.GraphvizMissing")
 class GraphvizMissing(HolonError, FileNotFoundError):
     """Graphviz is not installed: install it, or choose a format that does not need it."""
 
@@ -17,6 +19,7 @@ class GraphvizMissing(HolonError, FileNotFoundError):
         )
 
 
+@wire_named("holon_actors.viz.errors.GraphvizFailed")
 class GraphvizFailed(HolonError, RuntimeError):
     """Graphviz ran and made no picture. `reason` is its error message."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.errors import ConfigError, HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "CodecError",
@@ -15,10 +16,12 @@ __all__ = [
 ]
 
 
+@wire_named("holon_transports.errors.TransportError")
 class TransportError(HolonError):
     """Frames cannot be sent or received. The subclasses say what to do."""
 
 
+@wire_named("holon_transports.errors.CodecError")
 class CodecError(HolonError, ValueError):
     """A value cannot be encoded, or received bytes are not a valid and allowed value.
 
@@ -37,6 +40,7 @@ class CodecError(HolonError, ValueError):
         self.field = field
 
 
+@wire_named("holon_transports.errors.InvalidEndpoint")
 class InvalidEndpoint(TransportError, ConfigError):
     """An endpoint is malformed, or not usable for this purpose: correct it.
 
@@ -49,6 +53,7 @@ class InvalidEndpoint(TransportError, ConfigError):
         self.reason = reason
 
 
+@wire_named("holon_transports.errors.EndpointInUse")
 class EndpointInUse(TransportError, OSError):
     """Another process or transport listens at `endpoint`: end it, or choose another endpoint."""
 
@@ -58,6 +63,7 @@ class EndpointInUse(TransportError, OSError):
         self.reason = reason
 
 
+@wire_named("holon_transports.errors.EndpointRefused")
 class EndpointRefused(TransportError, PermissionError):
     """The security settings forbid `endpoint`; `reason` says what would allow it."""
 
@@ -67,10 +73,12 @@ class EndpointRefused(TransportError, PermissionError):
         self.reason = reason
 
 
+@wire_named("holon_transports.errors.TransportClosed")
 class TransportClosed(TransportError, RuntimeError):
     """A transport was used after `close`, or before `start`: a mistake of the calling code."""
 
 
+@wire_named("holon_transports.errors.KeyFileError")
 class KeyFileError(TransportError, ConfigError):
     """A key file or a folder of key files cannot be used: `reason` says what to correct at
     `path`.

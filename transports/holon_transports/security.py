@@ -11,11 +11,13 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 
+from holon_actors.util.wire_names import wire_named
 from holon_transports.keys import KeyFolder, KeyPair, read_key_pair
 
 __all__ = ["Curve"]
 
 
+@wire_named("holon_transports.security.Curve")
 @dataclass(frozen=True)
 class Curve:
     """Encrypted links with peers that are known by their keys.

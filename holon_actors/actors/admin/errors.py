@@ -4,18 +4,22 @@ from __future__ import annotations
 
 from holon_actors.actors.errors import ActorError
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["AttachClosed", "AttachError", "MessageRejected", "RuntimeFolderRefused"]
 
 
+@wire_named("holon_actors.actors.admin.errors.AttachError")
 class AttachError(ActorError):
     """Base of the errors of attaching."""
 
 
+@wire_named("holon_actors.actors.admin.errors.MessageRejected")
 class MessageRejected(AttachError, ValueError):
     """A text describes no message that this system can deliver. Correct the text."""
 
 
+@wire_named("holon_actors.actors.admin.errors.AttachClosed")
 class AttachClosed(AttachError, ConnectionError):
     """The local system no longer answers, because it has ended or is ending.
 
@@ -28,6 +32,7 @@ class AttachClosed(AttachError, ConnectionError):
         self.reason = reason
 
 
+@wire_named("holon_actors.actors.admin.errors.RuntimeFolderRefused")
 class RuntimeFolderRefused(AttachError, ConfigError):
     """The runtime folder, where local systems are found, cannot be used safely.
 

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from holon_actors.actors.errors import ActorError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ClusterError", "ClusterUnreachable", "InvalidGossip", "UnknownMember"]
 
 
+@wire_named("holon_actors.actors.cluster.errors.ClusterError")
 class ClusterError(ActorError):
     """Base of the errors of cluster membership."""
 
 
+@wire_named("holon_actors.actors.cluster.errors.ClusterUnreachable")
 class ClusterUnreachable(ClusterError, ConnectionError):
     """The seed did not answer in time.
 
@@ -25,6 +28,7 @@ class ClusterUnreachable(ClusterError, ConnectionError):
         self.reason = reason
 
 
+@wire_named("holon_actors.actors.cluster.errors.UnknownMember")
 class UnknownMember(ClusterError, LookupError):
     """No member, or more than one, has this name: use an address from `members`.
 
@@ -38,6 +42,7 @@ class UnknownMember(ClusterError, LookupError):
         self.candidates = candidates
 
 
+@wire_named("holon_actors.actors.cluster.errors.InvalidGossip")
 class InvalidGossip(ClusterError, ValueError):
     """A node sent an invalid membership message, which was ignored as a whole.
 

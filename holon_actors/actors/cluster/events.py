@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from holon_actors.actors.cluster.effects import Announcement, ChangeKind
 from holon_actors.actors.cluster.member import Member, member_of
 from holon_actors.actors.kernel.events import ActorEvent
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "MemberDown",
@@ -20,6 +21,7 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.actors.cluster.events.MemberEvent")
 @dataclass(frozen=True, slots=True)
 class MemberEvent(ActorEvent):
     """Base of the membership events. `member` shows the member as of the event."""
@@ -27,36 +29,42 @@ class MemberEvent(ActorEvent):
     member: Member
 
 
+@wire_named("holon_actors.actors.cluster.events.MemberJoined")
 class MemberJoined(MemberEvent):
     """A node has joined, or has returned as a new incarnation."""
 
     __slots__ = ()
 
 
+@wire_named("holon_actors.actors.cluster.events.MemberSuspected")
 class MemberSuspected(MemberEvent):
     """At least one node got no answer from a member. The member may still be alive."""
 
     __slots__ = ()
 
 
+@wire_named("holon_actors.actors.cluster.events.MemberRecovered")
 class MemberRecovered(MemberEvent):
     """A suspect has answered and is alive again."""
 
     __slots__ = ()
 
 
+@wire_named("holon_actors.actors.cluster.events.MemberLeft")
 class MemberLeft(MemberEvent):
     """A member has left by itself. The node may return as a new incarnation."""
 
     __slots__ = ()
 
 
+@wire_named("holon_actors.actors.cluster.events.MemberDown")
 class MemberDown(MemberEvent):
     """A member was declared down, which is final, or a later start of its node has replaced it."""
 
     __slots__ = ()
 
 
+@wire_named("holon_actors.actors.cluster.events.SelfDown")
 class SelfDown(MemberEvent):
     """The cluster has declared this node down although the node is alive.
 

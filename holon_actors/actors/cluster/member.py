@@ -6,10 +6,12 @@ from dataclasses import dataclass
 
 from holon_actors.actors.cluster.record import MemberRecord, State
 from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Member", "member_of"]
 
 
+@wire_named("holon_actors.actors.cluster.member.Member")
 @dataclass(frozen=True, slots=True, order=True)
 class Member:
     """A member of the cluster: one incarnation of one node.

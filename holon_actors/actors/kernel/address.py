@@ -12,6 +12,7 @@ import re
 from dataclasses import dataclass
 
 from holon_actors.actors.errors import InvalidAddress
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Address", "check_name"]
 
@@ -30,6 +31,7 @@ def check_name(name: str) -> str:
     return name
 
 
+@wire_named("holon_actors.actors.address.Address")
 @dataclass(frozen=True, slots=True)
 class Address:
     """The address of an actor.

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.supervision import Directive
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -42,6 +43,7 @@ class ActorEvent:
     __slots__ = ()
 
 
+@wire_named("holon_actors.actors.events.DeadLetter")
 @dataclass(frozen=True, slots=True)
 class DeadLetter(ActorEvent):
     """A message that no actor will handle.
@@ -66,6 +68,7 @@ class DeadLetter(ActorEvent):
     reason: str
 
 
+@wire_named("holon_actors.actors.events.ActorFailed")
 @dataclass(frozen=True, slots=True)
 class ActorFailed(ActorEvent):
     """A handler or hook has raised `error`, and `directive` is the decision of the supervision.
@@ -80,6 +83,7 @@ class ActorFailed(ActorEvent):
     directive: Directive
 
 
+@wire_named("holon_actors.actors.events.ActorRestarted")
 @dataclass(frozen=True, slots=True)
 class ActorRestarted(ActorEvent):
     """An actor has a new instance after `error`. `restarts` counts all restarts of the actor."""
@@ -89,6 +93,7 @@ class ActorRestarted(ActorEvent):
     restarts: int
 
 
+@wire_named("holon_actors.actors.events.ActorTerminated")
 @dataclass(frozen=True, slots=True)
 class ActorTerminated(ActorEvent):
     """An actor has ended. `reason` is "stopped", "failed" or "killed". `error` is the failure
@@ -100,6 +105,7 @@ class ActorTerminated(ActorEvent):
     error: BaseException | None
 
 
+@wire_named("holon_actors.actors.events.BlockingHandler")
 @dataclass(frozen=True, slots=True)
 class BlockingHandler(ActorEvent):
     """A handler has blocked the event loop for `seconds`.
@@ -114,6 +120,7 @@ class BlockingHandler(ActorEvent):
     messages: int
 
 
+@wire_named("holon_actors.actors.events.MailboxHighWater")
 @dataclass(frozen=True, slots=True)
 class MailboxHighWater(ActorEvent):
     """An unbounded mailbox has more unread messages than its `high_water`. `depth` is their
@@ -124,6 +131,7 @@ class MailboxHighWater(ActorEvent):
     depth: int
 
 
+@wire_named("holon_actors.actors.events.LateAnswer")
 @dataclass(frozen=True, slots=True)
 class LateAnswer(ActorEvent):
     """An answer came after its ask had timed out or been cancelled, and was dropped. If the answer
@@ -134,6 +142,7 @@ class LateAnswer(ActorEvent):
     message: Any
 
 
+@wire_named("holon_actors.actors.events.LinkUp")
 @dataclass(frozen=True, slots=True)
 class LinkUp(ActorEvent):
     """A link to another node is up. `node` is its `name@endpoint`. `incarnation` is a number that
@@ -144,6 +153,7 @@ class LinkUp(ActorEvent):
     incarnation: int
 
 
+@wire_named("holon_actors.actors.events.LinkDown")
 @dataclass(frozen=True, slots=True)
 class LinkDown(ActorEvent):
     """A link to another node has ended, or could not be made. Watchers of actors there have got

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["GroupJoined", "GroupLeft", "Groups"]
 
 
-@message(name="holon.GroupJoined")
+@message(name="holon_actors.actors.groups.GroupJoined", aliases=("holon.GroupJoined",))
 class GroupJoined:
     """Sent to the subscribers of a group: `ref` is a member now. A new subscriber gets one for each
     member.
@@ -28,7 +28,7 @@ class GroupJoined:
     ref: ActorRef[Any]
 
 
-@message(name="holon.GroupLeft")
+@message(name="holon_actors.actors.groups.GroupLeft", aliases=("holon.GroupLeft",))
 class GroupLeft:
     """Sent to the subscribers of a group: `ref` has left the group, or has ended."""
 

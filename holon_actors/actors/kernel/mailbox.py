@@ -21,6 +21,7 @@ from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
 from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "Bounded",
@@ -122,6 +123,7 @@ class QueueBase:
         raise NotImplementedError
 
 
+@wire_named("holon_actors.actors.mailbox.Unbounded")
 @dataclass(frozen=True)
 class Unbounded:
     """A mailbox without limit.
@@ -138,6 +140,7 @@ class Unbounded:
             raise ConfigError(f"Unbounded(high_water={self.high_water}): at least 1")
 
 
+@wire_named("holon_actors.actors.mailbox.Bounded")
 @dataclass(frozen=True)
 class Bounded:
     """A mailbox for at most `capacity` unread messages.
@@ -163,6 +166,7 @@ class Bounded:
             )
 
 
+@wire_named("holon_actors.actors.mailbox.Priority")
 @dataclass(frozen=True)
 class Priority:
     """A mailbox that hands out the message with the lowest `key(message)` first, and equals in

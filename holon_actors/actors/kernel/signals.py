@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ChildFailed", "Drained", "PipeFailed", "ReceiveTimeout", "Signal", "Terminated"]
 
@@ -24,6 +25,7 @@ class Drained(Signal):
     __slots__ = ()
 
 
+@wire_named("holon_actors.actors.signals.Terminated")
 @dataclass(frozen=True, slots=True)
 class Terminated(Signal):
     """A watched actor has ended. The signal comes after all messages that this actor has sent.
@@ -36,11 +38,13 @@ class Terminated(Signal):
     reason: str = "stopped"
 
 
+@wire_named("holon_actors.actors.signals.ReceiveTimeout")
 @dataclass(frozen=True, slots=True)
 class ReceiveTimeout(Signal):
     """No message has come for the time given to `set_receive_timeout`."""
 
 
+@wire_named("holon_actors.actors.signals.ChildFailed")
 @dataclass(frozen=True, slots=True)
 class ChildFailed(Signal):
     """A child has been ended because of `error`, as the supervision decided `Directive.STOP`."""
@@ -49,6 +53,7 @@ class ChildFailed(Signal):
     error: BaseException
 
 
+@wire_named("holon_actors.actors.signals.PipeFailed")
 @dataclass(frozen=True, slots=True)
 class PipeFailed(Signal):
     """The awaitable given to `pipe_to_self` has raised `error`."""

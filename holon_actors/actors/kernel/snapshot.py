@@ -7,10 +7,12 @@ from dataclasses import dataclass
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ActorSnapshot", "SystemStatistics", "take_snapshot"]
 
 
+@wire_named("holon_actors.actors.snapshot.SystemStatistics")
 @dataclass(frozen=True, slots=True)
 class SystemStatistics:
     """Counts since the system was made. The system's own actors are not counted."""
@@ -22,6 +24,7 @@ class SystemStatistics:
     failures: int
 
 
+@wire_named("holon_actors.actors.snapshot.ActorSnapshot")
 @dataclass(frozen=True, slots=True)
 class ActorSnapshot:
     """The state of an actor at one moment.

@@ -17,6 +17,7 @@ from typing import TypeVar
 
 from holon_actors.errors import ConfigError
 from holon_actors.random_source import UniformSource
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "Backoff",
@@ -33,6 +34,7 @@ __all__ = [
 C = TypeVar("C")
 
 
+@wire_named("holon_actors.actors.supervision.Directive")
 class Directive(enum.Enum):
     """The decision of a supervisor about a failed child."""
 
@@ -42,6 +44,7 @@ class Directive(enum.Enum):
     ESCALATE = "escalate"  # the supervisor itself fails, and its parent decides
 
 
+@wire_named("holon_actors.actors.supervision.Backoff")
 @dataclass(frozen=True)
 class Backoff:
     """The delay before a restart. Before the n-th restart within the window it is `initial *
@@ -77,6 +80,7 @@ def _always_restart(error: BaseException) -> Directive:
     return Directive.RESTART
 
 
+@wire_named("holon_actors.actors.supervision.Strategy")
 @dataclass(frozen=True)
 class Strategy:
     """Base of the strategies `OneForOne`, `OneForAll` and `RestForOne`.
@@ -111,6 +115,7 @@ class Strategy:
         raise NotImplementedError
 
 
+@wire_named("holon_actors.actors.supervision.OneForOne")
 @dataclass(frozen=True)
 class OneForOne(Strategy):
     """Restart only the failed child."""
@@ -123,6 +128,7 @@ class OneForOne(Strategy):
         return (failed,)
 
 
+@wire_named("holon_actors.actors.supervision.OneForAll")
 @dataclass(frozen=True)
 class OneForAll(Strategy):
     """Restart all children when one fails, for children that need each other."""
@@ -131,6 +137,7 @@ class OneForAll(Strategy):
         return tuple(children)
 
 
+@wire_named("holon_actors.actors.supervision.RestForOne")
 @dataclass(frozen=True)
 class RestForOne(Strategy):
     """Restart the failed child and its younger siblings, which may depend on the failed child."""

@@ -19,12 +19,14 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy, allow_restart
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Child", "RestartType", "Supervisor"]
 
 RestartType: TypeAlias = Literal["permanent", "transient", "temporary"]
 
 
+@wire_named("holon_actors.actors.supervisor.Child")
 @dataclass(frozen=True, init=False)
 class Child:
     """The specification of a child of a `Supervisor`.

@@ -5,10 +5,12 @@ from __future__ import annotations
 import signal
 
 from holon_actors.actors.errors import ActorError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ProcessDied", "ProcessStartError", "UnpicklableActor"]
 
 
+@wire_named("holon_actors.actors.process.errors.ProcessDied")
 class ProcessDied(ActorError, RuntimeError):
     """The process of an actor has died. The message in its handler may have been handled in part,
     so retry only what is idempotent.
@@ -39,6 +41,7 @@ class ProcessDied(ActorError, RuntimeError):
         super().__init__(f"the process {pid} of {address} has died: {self.reason}")
 
 
+@wire_named("holon_actors.actors.process.errors.ProcessStartError")
 class ProcessStartError(ActorError, RuntimeError):
     """The process of an actor did not get as far as the actor's constructor. Act on `reason`."""
 
@@ -48,6 +51,7 @@ class ProcessStartError(ActorError, RuntimeError):
         self.reason = reason
 
 
+@wire_named("holon_actors.actors.process.errors.UnpicklableActor")
 class UnpicklableActor(ActorError, TypeError):
     """An actor class, or an argument of its spawn, cannot be pickled for its process. Pass plain
     values, and open files, connections and locks in the actor's constructor.

@@ -14,7 +14,8 @@ from typing import Any, TypeVar
 
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
-from holon_actors.errors import ConfigError, HolonError
+from holon_actors.errors import ConfigError, HolonError, builtin_base
+from holon_actors.util.wire_names import former_names, stable_name
 
 __all__ = ["describe", "rebuild", "register_error"]
 
@@ -60,7 +61,7 @@ def describe(error: BaseException) -> list[Any]:
     facts = {k: _plain(v) for k, v in vars(error).items() if _is_fact(k, v)} if name else {}
     return [
         name,
-        f"{cls.__module__}.{cls.__qualname__}",
+        stable_name(cls),
         _text(error),
         args,
         dict(list(facts.items())[:_FACTS_MAX]),
@@ -88,7 +89,7 @@ def rebuild(value: Any) -> BaseException:
         return RemoteError(str(type_name), str(text), str(trace))
     try:
         is_builtin = cls.__module__ == "builtins"
-        error: BaseException = cls.__new__(cls, *args) if is_builtin else cls.__new__(cls)
+        error: BaseException = builtin_base(cls).__new__(cls, *(args if is_builtin else ()))
     except (TypeError, ValueError, OverflowError):  # the class does not take these arguments
         return RemoteError(str(type_name), str(text), str(trace))
     if not is_builtin:
@@ -105,7 +106,7 @@ def _wire_name(cls: type[BaseException]) -> str | None:
     if cls.__module__ == "builtins":
         return cls.__name__ if cls.__name__ in _BUILTINS else None
     known = issubclass(cls, HolonError) or "__holon_error__" in cls.__dict__
-    return f"{cls.__module__}.{cls.__qualname__}" if known else None
+    return stable_name(cls) if known else None
 
 
 def _find(name: str) -> type[BaseException] | None:
@@ -119,7 +120,7 @@ def _find(name: str) -> type[BaseException] | None:
         if cls in seen:
             continue
         seen.add(cls)
-        if _wire_name(cls) == name:
+        if _wire_name(cls) == name or name in former_names(cls):
             return cls
         pending.extend(cls.__subclasses__())
     return None

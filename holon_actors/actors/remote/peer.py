@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from holon_actors.util.wire_names import wire_named
+
 __all__ = ["Peer"]
 
 
+@wire_named("holon_actors.actors.remote.peer.Peer")
 @dataclass(frozen=True, slots=True)
 class Peer:
     """The system at an endpoint: name, endpoint in the addresses of its actors, and incarnation, a

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["HEARTBEAT_S", "LinkSettings", "settled"]
 
 HEARTBEAT_S = 1.0
 
 
+@wire_named("holon_actors.actors.remote.settings.LinkSettings")
 @dataclass(frozen=True, kw_only=True)
 class LinkSettings:
     """The settings of a node's links. Times are in seconds."""

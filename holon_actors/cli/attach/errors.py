@@ -6,6 +6,7 @@ This module imports little, because every command needs the classes for the exit
 from __future__ import annotations
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "Declined",
@@ -16,10 +17,12 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.cli.attach.errors.NoSystem")
 class NoSystem(HolonError, LookupError):
     """No system with this name, or none at all, runs here: start it, or give an endpoint."""
 
 
+@wire_named("holon_actors.cli.attach.errors.SystemsAmbiguous")
 class SystemsAmbiguous(HolonError, LookupError):
     """Several local systems match: name one of `systems`."""
 
@@ -28,6 +31,7 @@ class SystemsAmbiguous(HolonError, LookupError):
         self.systems = systems
 
 
+@wire_named("holon_actors.cli.attach.errors.NodeNotReached")
 class NodeNotReached(HolonError, ConnectionError):
     """The node `node` cannot be reached, for the reason `reason`."""
 
@@ -37,6 +41,7 @@ class NodeNotReached(HolonError, ConnectionError):
         self.reason = reason
 
 
+@wire_named("holon_actors.cli.attach.errors.NodeNotAnswering")
 class NodeNotAnswering(HolonError, TimeoutError):
     """The node is running but does not answer: its event loop may be blocked.
 
@@ -53,6 +58,7 @@ class NodeNotAnswering(HolonError, TimeoutError):
         self.reason = reason
 
 
+@wire_named("holon_actors.cli.attach.errors.Declined")
 class Declined(HolonError):
     """The node has refused the request.
 

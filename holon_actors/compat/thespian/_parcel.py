@@ -11,7 +11,7 @@ from holon_actors.context_parts import code_dumps
 __all__ = ["Parcel", "packed", "unpacked"]
 
 
-@message
+@message(name="holon_actors.compat.thespian._parcel.Parcel")
 class Parcel:
     """A message for the instance, sent by its adapter. Both parts are pickled."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "ActorSystemException",
@@ -19,10 +20,12 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.compat.thespian.errors.ActorSystemException")
 class ActorSystemException(HolonError):
     """Base of the exceptions of this package."""
 
 
+@wire_named("holon_actors.compat.thespian.errors.InvalidActorAddress")
 class InvalidActorAddress(ActorSystemException):
     """A message was sent to something that is not the address of an actor."""
 
@@ -31,18 +34,22 @@ class InvalidActorAddress(ActorSystemException):
         self.actorAddress = addr
 
 
+@wire_named("holon_actors.compat.thespian.errors.ActorSystemFailure")
 class ActorSystemFailure(ActorSystemException):
     """The system could not do what the program has asked for."""
 
 
+@wire_named("holon_actors.compat.thespian.errors.ActorSystemStartupFailure")
 class ActorSystemStartupFailure(ActorSystemFailure):
     """The system could not start."""
 
 
+@wire_named("holon_actors.compat.thespian.errors.ActorSystemRequestTimeout")
 class ActorSystemRequestTimeout(ActorSystemFailure):
     """A new actor was not ready in time."""
 
 
+@wire_named("holon_actors.compat.thespian.errors.NoCompatibleSystemForActor")
 class NoCompatibleSystemForActor(ActorSystemException):
     """The system does not have the capabilities that the actor needs."""
 
@@ -51,10 +58,12 @@ class NoCompatibleSystemForActor(ActorSystemException):
         self.actorClass = actorClass
 
 
+@wire_named("holon_actors.compat.thespian.errors.InvalidActorSourceHash")
 class InvalidActorSourceHash(ActorSystemException):
     """An actor was to be created from sources that are not loaded."""
 
 
+@wire_named("holon_actors.compat.thespian.errors.InvalidActorSpecification")
 class InvalidActorSpecification(ActorSystemException, ValueError):
     """The first argument of `createActor` is neither a class of actors nor the name of one."""
 
@@ -63,6 +72,7 @@ class InvalidActorSpecification(ActorSystemException, ValueError):
         super().__init__(f"createActor({_name_of(specification)}){because}")
 
 
+@wire_named("holon_actors.compat.thespian.errors.UnsupportedByHolon")
 class UnsupportedByHolon(ActorSystemException, NotImplementedError):
     """A feature of Thespian that this package does not have. The text says what to use instead."""
 

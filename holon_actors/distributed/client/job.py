@@ -9,10 +9,12 @@ from typing import Any
 from holon_actors.distributed.client.client_actor import Contact
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.results import result_of
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Job", "Progress"]
 
 
+@wire_named("holon_actors.distributed.client.job.Progress")
 @dataclass(frozen=True, slots=True)
 class Progress:
     """How far a job is, in tasks. `total` is None while the end of the input is unknown."""

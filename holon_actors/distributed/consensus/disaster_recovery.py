@@ -21,10 +21,12 @@ from holon_actors.distributed.consensus.member.sole_member import configuration_
 from holon_actors.distributed.consensus.storage import GroupLog, LogStore
 from holon_actors.errors import ConfigError
 from holon_actors.storage import Disk, OsDisk
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ForcedGroup", "force_new_group"]
 
 
+@wire_named("holon_actors.distributed.consensus.survivor.ForcedGroup")
 @dataclass(frozen=True, kw_only=True)
 class ForcedGroup:
     """A group that was begun anew from the log of one member, up to the entry `last_index`.

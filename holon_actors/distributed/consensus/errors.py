@@ -21,6 +21,7 @@ from contextlib import contextmanager
 from holon_actors.distributed.consensus.core.reasons import ADVICE
 from holon_actors.distributed.consensus.format_numbers import number_of, requirement_of
 from holon_actors.errors import HolonError, OutcomeUnknown, RaftError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "ChangeRefused",
@@ -41,6 +42,7 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.distributed.consensus.errors.NoLeader")
 class NoLeader(RaftError, TimeoutError):
     """No leader answered in time, and nothing was done: try again.
 
@@ -56,6 +58,7 @@ class NoLeader(RaftError, TimeoutError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.errors.SessionExpired")
 class SessionExpired(OutcomeUnknown):
     """The group has dropped this client's session, as many other clients have come since, so it is
     not known whether the command was applied. The next command opens a new session.
@@ -68,6 +71,7 @@ class SessionExpired(OutcomeUnknown):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.errors.NotYet")
 class NotYet(RaftError, TimeoutError):
     """The state has no answer to a read yet.
 
@@ -80,6 +84,7 @@ class NotYet(RaftError, TimeoutError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.errors.CommandFailed")
 class CommandFailed(RaftError):
     """The state machine's `apply` raised an exception for this command, on every member alike.
 
@@ -93,6 +98,7 @@ class CommandFailed(RaftError):
         self.message = message
 
 
+@wire_named("holon_actors.distributed.consensus.errors.QueryFailed")
 class QueryFailed(RaftError):
     """The state machine's `query` raised an exception for this read. `type_name` and `message` are
     those of the exception.
@@ -104,6 +110,7 @@ class QueryFailed(RaftError):
         self.message = message
 
 
+@wire_named("holon_actors.distributed.consensus.errors.ProposalTooLarge")
 class ProposalTooLarge(RaftError, ValueError):
     """The command has more bytes than the group accepts. Make it smaller, or raise
     `proposal_bytes_max` on all members.
@@ -115,6 +122,7 @@ class ProposalTooLarge(RaftError, ValueError):
         self.limit = limit
 
 
+@wire_named("holon_actors.distributed.consensus.errors.ChangeRefused")
 class ChangeRefused(RaftError, ValueError):
     """A change of members or a leadership transfer was refused.
 
@@ -138,6 +146,7 @@ class ChangeRefused(RaftError, ValueError):
         self.detail = detail
 
 
+@wire_named("holon_actors.distributed.consensus.errors.MemberStopped")
 class MemberStopped(RaftError, RuntimeError):
     """A member in this process is out of service, and acknowledges nothing any more.
 
@@ -155,6 +164,7 @@ class MemberStopped(RaftError, RuntimeError):
         self.cause = cause
 
 
+@wire_named("holon_actors.distributed.consensus.errors.GroupMismatch")
 class GroupMismatch(RaftError, ValueError):
     """A folder or a member belongs to another group, or a folder or a name belongs to another
     member. Correct the configuration.
@@ -167,6 +177,7 @@ class GroupMismatch(RaftError, ValueError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.errors.LogLost")
 class LogLost(RaftError):
     """A member has lost entries that it had acknowledged: its folder was emptied or replaced by an
     older copy, or its disk has lost writes. It must not take part again: remove it from the group,
@@ -184,6 +195,10 @@ class LogLost(RaftError):
         self.reason = reason
 
 
+@wire_named(
+    "holon_actors.distributed.consensus.errors.FolderMismatch",
+    "holon_actors.distributed.consensus.storage.errors.FolderMismatch",
+)
 class FolderMismatch(RaftError, ValueError):
     """The folder belongs to another member, or its format to another version. Correct the path of
     the folder.
@@ -197,6 +212,7 @@ class FolderMismatch(RaftError, ValueError):
         self.wanted = wanted
 
 
+@wire_named("holon_actors.distributed.consensus.errors.NewerFormat")
 class NewerFormat(FolderMismatch):
     """A newer version of holon-actors has written a file. The folder was not changed. Install what
     `needed` says, as `pip install` takes it: "holon-actors>=0.2.0".

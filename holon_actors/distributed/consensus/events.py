@@ -8,6 +8,8 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import Self, TypeAlias
 
+from holon_actors.util.wire_names import wire_named
+
 __all__ = [
     "Applied",
     "EventsLost",
@@ -22,6 +24,7 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.distributed.consensus.events.LeaderChanged")
 @dataclass(frozen=True, slots=True)
 class LeaderChanged:
     """This member follows a new leader, or knows no leader any more (None)."""
@@ -30,6 +33,7 @@ class LeaderChanged:
     term: int
 
 
+@wire_named("holon_actors.distributed.consensus.events.MembersChanged")
 @dataclass(frozen=True, slots=True)
 class MembersChanged:
     """The members of the group have changed. While the change is `joint`, `voters` are the new
@@ -41,6 +45,7 @@ class MembersChanged:
     joint: bool
 
 
+@wire_named("holon_actors.distributed.consensus.events.Applied")
 @dataclass(frozen=True, slots=True)
 class Applied:
     """This member's state machine has applied all entries up to `index`."""
@@ -48,6 +53,7 @@ class Applied:
     index: int
 
 
+@wire_named("holon_actors.distributed.consensus.events.MessageRefused")
 @dataclass(frozen=True, slots=True)
 class MessageRefused:
     """Messages that no correct member would send have arrived and were dropped: `count` for this
@@ -59,6 +65,7 @@ class MessageRefused:
     count: int
 
 
+@wire_named("holon_actors.distributed.consensus.events.SnapshotFailed")
 @dataclass(frozen=True, slots=True)
 class SnapshotFailed:
     """A snapshot of the state could not be taken. The log grows until one can be taken."""
@@ -66,6 +73,7 @@ class SnapshotFailed:
     reason: str
 
 
+@wire_named("holon_actors.distributed.consensus.events.MemberFailed")
 @dataclass(frozen=True, slots=True)
 class MemberFailed:
     """This member is out of service. This is the last event."""
@@ -73,6 +81,7 @@ class MemberFailed:
     cause: str
 
 
+@wire_named("holon_actors.distributed.consensus.events.EventsLost")
 @dataclass(frozen=True, slots=True)
 class EventsLost:
     """`count` events before the next one were dropped, as they were not read in time."""

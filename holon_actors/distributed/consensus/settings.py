@@ -6,10 +6,12 @@ from dataclasses import dataclass, field
 
 from holon_actors.distributed.consensus.core.settings import CoreSettings
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["CoreSettings", "RaftSettings"]
 
 
+@wire_named("holon_actors.distributed.consensus.settings.RaftSettings")
 @dataclass(frozen=True, kw_only=True)
 class RaftSettings:
     """The settings of a member; all members should have the same. Raises `ConfigError` for bad

@@ -28,12 +28,14 @@ from holon_actors.distributed.errors import InputTooLarge, JobNotKept
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.storage import Disk
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Consensus", "ReplicatedStore"]
 
 GROUP = "jobs"
 
 
+@wire_named("holon_actors.distributed.coordinator.replicated_store.Consensus")
 @dataclass(frozen=True, kw_only=True)
 class Consensus:
     """Lets several coordinators hold their jobs together, so that any of them may die.

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["SchedulingSettings"]
 
 _KEEP = ("keep", "keep_max", "keep_bytes_max")
 
 
+@wire_named("holon_actors.distributed.scheduling.settings.SchedulingSettings")
 @dataclass(frozen=True, kw_only=True)
 class SchedulingSettings:
     """Limits of one scheduler, with times in seconds. Raises `ConfigError` if one is wrong."""

@@ -20,6 +20,7 @@ from holon_actors.metric_values import Readings
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer, IdempotencyStore, MemoryStore
 from holon_actors.serving.life import DRAIN_S, FlowServing
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Consumer", "ConsumerStuck"]
 
@@ -27,6 +28,7 @@ CLOSE_S = 30.0
 _RESTARTS = OneForOne(max_restarts=1_000, window=3600.0, backoff=Backoff(initial=1.0, max=30.0))
 
 
+@wire_named("holon_actors.integrations.consuming.consumer.ConsumerStuck")
 class ConsumerStuck(HolonError):
     """A consumer has made no progress for a minute, though its broker answers. It begins anew."""
 

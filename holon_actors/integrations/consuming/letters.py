@@ -7,14 +7,17 @@ from dataclasses import dataclass, field
 from typing import Protocol, Self
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DeadLetter", "DeadLetters", "LetterNotFound", "NotTheOldest", "chosen"]
 
 
+@wire_named("holon_actors.integrations.consuming.letters.LetterNotFound")
 class LetterNotFound(HolonError, LookupError):
     """There is no dead letter with this id, of this source and group."""
 
 
+@wire_named("holon_actors.integrations.consuming.letters.NotTheOldest")
 class NotTheOldest(HolonError, ValueError):
     """A topic of Kafka can only be cut off at its begin, and there are older letters."""
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from holon_actors.errors import HolonError
 from holon_actors.serving import Code
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["GrpcCallError", "GrpcCallTimeout", "GrpcServerUnreachable"]
 
 
+@wire_named("holon_actors.integrations.grpc.errors.GrpcCallError")
 class GrpcCallError(HolonError):
     """A call over gRPC has no result. `code` says what became of it; `retry_after` is in
     seconds.
@@ -19,10 +21,12 @@ class GrpcCallError(HolonError):
         self.retry_after = retry_after
 
 
+@wire_named("holon_actors.integrations.grpc.errors.GrpcCallTimeout")
 class GrpcCallTimeout(GrpcCallError, TimeoutError):
     """There was no answer in time. The flow may have run."""
 
 
+@wire_named("holon_actors.integrations.grpc.errors.GrpcServerUnreachable")
 class GrpcServerUnreachable(GrpcCallError, ConnectionError):
     """The server could not be reached, or the connection broke before the answer. The flow may
     have run.

@@ -7,10 +7,12 @@ from typing import Any
 
 from holon_actors.errors import HolonError
 from holon_actors.serving import Code
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["HttpCallError", "HttpCallTimeout", "HttpServerUnreachable"]
 
 
+@wire_named("holon_actors.integrations.http.errors.HttpCallError")
 class HttpCallError(HolonError):
     """A server answered a call with a problem.
 
@@ -36,9 +38,11 @@ class HttpCallError(HolonError):
         self.instance = instance
 
 
+@wire_named("holon_actors.integrations.http.errors.HttpCallTimeout")
 class HttpCallTimeout(HttpCallError, TimeoutError):
     """There was no answer in time. The flow may have run."""
 
 
+@wire_named("holon_actors.integrations.http.errors.HttpServerUnreachable")
 class HttpServerUnreachable(HolonError, ConnectionError):
     """The server could not be reached, or the connection broke before the answer."""

@@ -14,6 +14,7 @@ from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.freeing import free
 from holon_actors.integrations.redis.scripts import LOCK, RENEW
 from holon_actors.runtime.options import check_seconds
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["LockLost", "RedisLock"]
 
@@ -22,6 +23,7 @@ LOOK_S = 0.05
 _logger = logging.getLogger("holon_actors")
 
 
+@wire_named("holon_actors.integrations.redis.lock.LockLost")
 class LockLost(HolonError, RuntimeError):
     """The lock ran out while it was held, as Redis could not be reached in time."""
 

@@ -6,10 +6,12 @@ import math
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["BalancerSettings"]
 
 
+@wire_named("holon_actors.mesh.balancing.settings.BalancerSettings")
 @dataclass(frozen=True, kw_only=True)
 class BalancerSettings:
     """Limits of one balancer. Times are in seconds. Raises `ConfigError` if one is out of range."""

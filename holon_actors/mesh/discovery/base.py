@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Change", "Discovery", "NodeAddress", "check_discovery"]
 
 
+@wire_named("holon_actors.mesh.discovery.base.NodeAddress")
 @dataclass(frozen=True, slots=True)
 class NodeAddress:
     """Where a node can be reached. `priority`, `weight` and `zone` are for the balancer."""
@@ -21,6 +23,7 @@ class NodeAddress:
     zone: str = ""
 
 
+@wire_named("holon_actors.mesh.discovery.base.Change")
 @dataclass(frozen=True, slots=True)
 class Change:
     """Nodes that are new or changed, and the addresses that are gone."""

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import NodeAddress
 from holon_actors.random_source import UniformSource
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DnsAnswer", "DnsSettings", "DnsView", "proportional"]
 
@@ -25,6 +26,7 @@ JITTER = 0.1  # the share by which a pause is longer at most, so that routers do
 WEIGHT_MIN = 0.01  # for records of weight 0: a very small part of the calls, see RFC 2782
 
 
+@wire_named("holon_actors.mesh.discovery.dns_view.DnsSettings")
 @dataclass(frozen=True, kw_only=True)
 class DnsSettings:
     """Limits for queries of the DNS. Raises `ConfigError` if a value is out of range.

@@ -12,8 +12,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.testing.errors import InvalidHistory
+from holon_actors.util.wire_names import wire_named
 
 
+@wire_named("holon_actors.testing._history.history.Operation")
 @dataclass(frozen=True)
 class Operation:
     """A call of a client, with its answer.

@@ -8,12 +8,14 @@ from holon_actors.actors import ActorSystem
 from holon_actors.actors.admin import LoopBlocked, Refused
 from holon_actors.actors.admin.install import admin_of
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["OwnSystem", "RequestRefused", "Source"]
 
 _TIMEOUT_S = 5.0
 
 
+@wire_named("holon_actors.viz.dashboard.source.RequestRefused")
 class RequestRefused(HolonError):
     """The system has refused a request; the text says why."""
 

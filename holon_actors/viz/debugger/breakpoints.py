@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.node_run import NodeRun
 
 __all__ = ["Breakpoint", "hit_by", "hit_by_error"]
 
 
+@wire_named("holon_actors.viz.debugger.breakpoints.Breakpoint")
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Breakpoint:
     """Stops a flow before a node, or after an error.

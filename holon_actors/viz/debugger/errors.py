@@ -6,16 +6,19 @@ from collections.abc import Iterable
 from difflib import get_close_matches
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DebuggerError", "NoSuchNode", "NotPaused", "RecordingError", "StillRunning"]
 
 _SHOWN = 8
 
 
+@wire_named("holon_actors.viz.debugger.errors.DebuggerError")
 class DebuggerError(HolonError):
     """Base class of the errors of a debugger."""
 
 
+@wire_named("holon_actors.viz.debugger.errors.NoSuchNode")
 class NoSuchNode(DebuggerError, LookupError):
     """The flow has no such node or tag: choose one of those that the message lists."""
 
@@ -28,6 +31,7 @@ class NoSuchNode(DebuggerError, LookupError):
         self.wanted = wanted
 
 
+@wire_named("holon_actors.viz.debugger.errors.NotPaused")
 class NotPaused(DebuggerError, RuntimeError):
     """The command needs a paused flow. `status` is that of the debugger."""
 
@@ -36,6 +40,7 @@ class NotPaused(DebuggerError, RuntimeError):
         self.status = status
 
 
+@wire_named("holon_actors.viz.debugger.errors.StillRunning")
 class StillRunning(DebuggerError, RuntimeError):
     """The flow has not ended. Wait for its end, or call `stop()`."""
 
@@ -44,5 +49,6 @@ class StillRunning(DebuggerError, RuntimeError):
         self.status = status
 
 
+@wire_named("holon_actors.viz.debugger.errors.RecordingError")
 class RecordingError(DebuggerError, ValueError):
     """A recording cannot be read, or does not make a test case."""

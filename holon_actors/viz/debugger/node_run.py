@@ -8,12 +8,14 @@ from typing import Any, Literal
 
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import CallArguments
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["NodeRun", "Status", "as_one_input"]
 
 Status = Literal["waiting", "running", "succeeded", "failed", "cancelled"]
 
 
+@wire_named("holon_actors.viz.debugger.node_run.NodeRun")
 @dataclass(eq=False, slots=True, kw_only=True)
 class NodeRun:
     """A run of a node, with its input and its outcome.

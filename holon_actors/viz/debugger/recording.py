@@ -22,6 +22,7 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.served_values import served_plain
 from holon_actors.typed_values.to_json import dump_json, plain
+from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.errors import RecordingError
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
 
@@ -30,6 +31,7 @@ __all__ = ["RecordedRun", "Recording"]
 _FORMAT = 1
 
 
+@wire_named("holon_actors.viz.debugger.recording.RecordedRun")
 @dataclass(frozen=True, kw_only=True)
 class RecordedRun:
     """A run of a node, in plain values. `parent` is the number of the run around it."""
@@ -60,6 +62,7 @@ class RecordedRun:
         )
 
 
+@wire_named("holon_actors.viz.debugger.recording.Recording")
 @dataclass(frozen=True, kw_only=True)
 class Recording:
     """A debugged run from its input to its outcome."""

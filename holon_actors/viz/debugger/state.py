@@ -5,11 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.node_run import NodeRun
 
 __all__ = ["DebugState"]
 
 
+@wire_named("holon_actors.viz.debugger.state.DebugState")
 @dataclass(frozen=True, kw_only=True)
 class DebugState:
     """The state of a debugger. All but `status` and `error` are for a paused flow."""

@@ -16,6 +16,7 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.runtime import Execution, Span
+from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.metrics.report_page import page
 from holon_actors.viz.node_times import NodeTime, node_times
 from holon_actors.viz.tracing.waterfall import waterfall
@@ -25,6 +26,7 @@ __all__ = ["NodeReport", "RunReport", "percentile"]
 PERCENTILES = (50, 90, 99)
 
 
+@wire_named("holon_actors.viz.metrics.run_report.NodeReport")
 @dataclass(frozen=True, kw_only=True)
 class NodeReport(NodeTime):
     """The times of all runs of one node. Percentiles are of single runs, in seconds."""
@@ -35,6 +37,7 @@ class NodeReport(NodeTime):
     errors: tuple[str, ...]  # each different one, once
 
 
+@wire_named("holon_actors.viz.metrics.run_report.RunReport")
 @dataclass(frozen=True, kw_only=True)
 class RunReport:
     """A run of a flow: how it ended, and the times of its nodes. Times are in seconds.

@@ -8,7 +8,8 @@ it.
 A class is sent under its wire name, and is found under three kinds of names: its wire name, its
 aliases, and its module and qualified name. Older versions of a program have sent and stored the
 class under the last one if it had no wire name of its own then. Another class that is given that
-name takes it over; wire names and aliases belong to one class.
+name takes it over; wire names and aliases belong to one class. Holon's own classes have a fixed
+name in place of their module and qualified name: see `holon_actors.util.wire_names`.
 
 A process has one list, `REGISTRY`, as classes belong to the whole process too.
 """
@@ -20,23 +21,13 @@ from collections.abc import Iterable
 from typing import Any, TypeVar
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import former_names, stable_name
 from holon_transports.codec._hints import reached_classes, resolved_hints
 from holon_transports.codec._shapes import Shape, can_travel, shape_of
 
 __all__ = ["REGISTRY", "Registry", "register_message", "wire_name"]
 
 C = TypeVar("C", bound=type)
-
-# Modules that have moved since a release. Their classes keep the released wire names, which are in
-# logs on disk and in messages from nodes of that release.
-_RELEASED_AS = {
-    "holon_actors.actors.kernel.": "holon_actors.actors.",
-    "holon_actors.distributed.consensus.disaster_recovery.": (
-        "holon_actors.distributed.consensus.survivor."
-    ),
-    "holon_actors.runtime.engine_actors.": "holon_actors.runtime.front.",
-    "holon_actors.runtime.rate_limit.": "holon_actors.runtime.limits.",
-}
 
 
 def wire_name(cls: type) -> str | None:
@@ -46,14 +37,7 @@ def wire_name(cls: type) -> str | None:
 
 
 def _name_for(cls: type) -> str:
-    return _released(wire_name(cls) or f"{cls.__module__}.{cls.__qualname__}")
-
-
-def _released(name: str) -> str:
-    for now, released in _RELEASED_AS.items():
-        if name.startswith(now):
-            return released + name.removeprefix(now)
-    return name
+    return wire_name(cls) or stable_name(cls)
 
 
 def _origin(cls: type) -> tuple[str, str]:
@@ -104,7 +88,8 @@ class Registry:
     def _put(self, name: str, cls: type) -> None:
         self._shapes.pop(self._by_name.get(name, cls), None)
         self._by_name[name] = cls
-        self._places[_released(f"{cls.__module__}.{cls.__qualname__}")] = cls
+        for place in (stable_name(cls), *former_names(cls)):
+            self._places[place] = cls
         self._unexplored.append(cls)
         self._unexplored += self._unresolved
         self._unresolved.clear()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["CoreSettings"]
 
@@ -25,6 +26,7 @@ _COUNTS = (
 )
 
 
+@wire_named("holon_actors.distributed.consensus.core.settings.CoreSettings")
 @dataclass(frozen=True, kw_only=True)
 class CoreSettings:
     """The settings of the Raft core. Times are in ticks, sizes in bytes. Raises `ConfigError` for

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["InvalidCommand", "StateMismatch"]
 
 
+@wire_named("holon_actors.distributed.consensus.machines.errors.InvalidCommand")
 class InvalidCommand(HolonError, ValueError):
     """A command or query is invalid. Correct it; nothing has changed.
 
@@ -19,6 +21,7 @@ class InvalidCommand(HolonError, ValueError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.machines.errors.StateMismatch")
 class StateMismatch(HolonError, ValueError):
     """A snapshot belongs to another state machine. Use the machine that has made it."""
 

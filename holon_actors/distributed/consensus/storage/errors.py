@@ -6,10 +6,12 @@ import errno
 from typing import Any
 
 from holon_actors.distributed.consensus.errors import FolderMismatch, NewerFormat, RaftError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["FolderMismatch", "LogCorrupted", "NewerFormat", "SnapshotCorrupted", "StoreBroken"]
 
 
+@wire_named("holon_actors.distributed.consensus.storage.errors.LogCorrupted")
 class LogCorrupted(RaftError, ValueError):
     """Durable data has changed or is missing. The folder was not modified. Restore the file, or
     remove this member from the group and add a new member with another name and an empty folder.
@@ -22,6 +24,7 @@ class LogCorrupted(RaftError, ValueError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.storage.errors.SnapshotCorrupted")
 class SnapshotCorrupted(RaftError, ValueError):
     """A snapshot does not match its record or the sender's description. Have it sent again; for the
     snapshot of a stored log, proceed as for `LogCorrupted`.
@@ -33,6 +36,7 @@ class SnapshotCorrupted(RaftError, ValueError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.storage.errors.StoreBroken")
 class StoreBroken(RaftError, OSError):
     """A write or sync has failed, so it is not known what is durable. Stop the member.
 

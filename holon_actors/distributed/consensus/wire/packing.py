@@ -18,6 +18,7 @@ import msgpack
 
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
 from holon_actors.distributed.consensus.errors import RaftError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["MalformedEntries", "join_blobs", "pack_entries", "unpack_entries", "unpack_joined"]
 
@@ -33,6 +34,7 @@ _run = itemgetter(1, 2)
 _entry = partial(tuple.__new__, Entry)
 
 
+@wire_named("holon_actors.distributed.consensus.wire.packing.MalformedEntries")
 class MalformedEntries(RaftError, ValueError):
     """Bytes that are not entries. Drop the message or record, and distrust the sender."""
 

@@ -37,6 +37,7 @@ from holon_actors.distributed.consensus.wire.message_fields import (
 )
 from holon_actors.distributed.consensus.wire.packing import pack_entries
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "KINDS",
@@ -69,6 +70,7 @@ _HEAD: Final = 2  # the group's id and the kind come before the fields
 _DATA_AT: Final = _HEAD + 5  # the data of a `SnapshotChunk`
 
 
+@wire_named("holon_actors.distributed.consensus.wire.peer_messages.MalformedMessage")
 class MalformedMessage(HolonError, ValueError):
     """A message that no member of this version would have sent. Drop it."""
 
@@ -77,6 +79,7 @@ class MalformedMessage(HolonError, ValueError):
         self.reason = reason
 
 
+@wire_named("holon_actors.distributed.consensus.wire.peer_messages.UnknownToReceiver")
 class UnknownToReceiver(HolonError):
     """The protocol of the receiver does not have this kind of message. Do not send it."""
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from holon_actors.distributed.consensus.machines.errors import InvalidCommand
 from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "Compacted",
@@ -15,10 +16,12 @@ __all__ = [
 ]
 
 
+@wire_named("holon_actors.distributed.consensus.machines.key_value.errors.KeyValueError")
 class KeyValueError(HolonError):
     """Base class of the errors that are specific to the key-value store."""
 
 
+@wire_named("holon_actors.distributed.consensus.machines.key_value.errors.LeaseNotFound")
 class LeaseNotFound(KeyValueError, LookupError):
     """The lease has expired, was revoked, or never existed. Grant another; nothing has changed."""
 
@@ -27,6 +30,7 @@ class LeaseNotFound(KeyValueError, LookupError):
         self.lease = lease
 
 
+@wire_named("holon_actors.distributed.consensus.machines.key_value.errors.Compacted")
 class Compacted(KeyValueError, LookupError):
     """The requested events have been deleted from the history. Read the keys again, and watch from
     there.
@@ -41,6 +45,7 @@ class Compacted(KeyValueError, LookupError):
         self.oldest = oldest
 
 
+@wire_named("holon_actors.distributed.consensus.machines.key_value.errors.LockBusy")
 class LockBusy(KeyValueError, TimeoutError):
     """The lock did not become free within the time limit. Try again later."""
 
@@ -50,6 +55,7 @@ class LockBusy(KeyValueError, TimeoutError):
         self.timeout_s = timeout_s
 
 
+@wire_named("holon_actors.distributed.consensus.machines.key_value.errors.LockLost")
 class LockLost(KeyValueError):
     """The lock's lease has ended, or may have ended, before the guarded block did, so another
     process may have held the lock.
