@@ -1,5 +1,5 @@
 # An image with the `holon` command: `docker build -t holon .`
-# For flows with packages of their own, add a layer: FROM holon, then COPY and RUN pip install.
+# If your flows need other packages, add a layer: FROM holon, then COPY and RUN pip install.
 
 FROM python:3.13-slim AS build
 WORKDIR /source
@@ -11,13 +11,13 @@ RUN python -m venv /opt/holon \
 
 FROM python:3.13-slim
 COPY --from=build /opt/holon /opt/holon
-# `data` is there for volumes: a new one takes over the owner of the folder.
+# /data is a mount point: a new volume inherits the owner of this directory.
 RUN useradd --uid 10001 --create-home holon \
     && install --directory --owner=holon --group=holon /data
 ENV PATH=/opt/holon/bin:$PATH \
     PYTHONUNBUFFERED=1
 USER 10001:10001
 WORKDIR /home/holon
-# No shell in between, so that SIGTERM reaches `holon` and starts the drain.
+# Exec form, without a shell, so that SIGTERM reaches `holon` and starts a graceful shutdown.
 ENTRYPOINT ["holon"]
 CMD ["--help"]

@@ -5,7 +5,7 @@ metadata:
   labels: { app.kubernetes.io/name: holon-coordinator }
 spec:
   clusterIP: None
-  # Coordinators must find each other before one of them can lead, and be ready.
+  # Coordinators must find each other before they can elect a leader and become ready.
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: holon-coordinator }
   ports:
@@ -17,9 +17,9 @@ metadata:
   name: holon-coordinator
   labels: { app.kubernetes.io/name: holon-coordinator }
 spec:
-  replicas: 3 # as many as HOLON_MEMBERS has
+  replicas: 3 # must match the number of addresses in HOLON_MEMBERS
   serviceName: holon-coordinator
-  podManagementPolicy: Parallel # the first one is not ready before it has found a second
+  podManagementPolicy: Parallel # the first pod is not ready until it has found a second one
   selector:
     matchLabels: { app.kubernetes.io/name: holon-coordinator }
   template:
@@ -29,18 +29,18 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 45 # more than HOLON_DRAIN_TIMEOUT
+      terminationGracePeriodSeconds: 45 # must be longer than HOLON_DRAIN_TIMEOUT
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
-        fsGroup: 10001 # may read the keys and write to the volume
+        fsGroup: 10001 # lets the process read the keys and write to the volume
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule, if there are three machines or more
+          whenUnsatisfiable: ScheduleAnyway # use DoNotSchedule if you have three or more machines
           labelSelector:
             matchLabels: { app.kubernetes.io/name: holon-coordinator }
       containers:
@@ -66,7 +66,7 @@ spec:
           ports:
             - { name: holon, containerPort: 7400 }
             - { name: health, containerPort: 8080 }
-          startupProbe: # five minutes, as reading many jobs takes its time
+          startupProbe: # allows five minutes, because loading many jobs can be slow
             httpGet: { path: /healthz, port: health }
             periodSeconds: 2
             failureThreshold: 150

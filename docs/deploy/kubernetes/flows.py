@@ -1,4 +1,4 @@
-"""The flows of the workers. Replace them by your own."""
+"""The flows that the workers run. Replace them with your own."""
 
 from holon_actors import flow
 

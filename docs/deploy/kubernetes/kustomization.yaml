@@ -8,7 +8,7 @@ resources:
   - worker.yaml
 images:
   - name: holon
-    newName: registry.example/holon # where you have pushed the image
+    newName: registry.example/holon # the registry that you pushed the image to
     newTag: "0.1.0"
 configMapGenerator:
   - name: holon-flows
@@ -20,5 +20,5 @@ secretGenerator:
     files: [keys/worker.key_secret]
   - name: holon-known-keys # public keys
     files: [keys/coordinator.key, keys/worker.key, keys/client.key]
-    # Running nodes notice changes by themselves, so a new key needs no new pods.
+    # Running nodes reload these keys, so adding one does not restart the pods.
     options: { disableNameSuffixHash: true }

@@ -3,7 +3,7 @@ kind: Deployment
 metadata:
   name: holon-worker
   labels: { app.kubernetes.io/name: holon-worker }
-spec: # without `replicas`, which the autoscaler sets
+spec: # no `replicas` here: the autoscaler sets it
   strategy:
     rollingUpdate: { maxSurge: 25%, maxUnavailable: 0 }
   selector:
@@ -14,12 +14,12 @@ spec: # without `replicas`, which the autoscaler sets
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 150 # more than HOLON_DRAIN_TIMEOUT
+      terminationGracePeriodSeconds: 150 # must be longer than HOLON_DRAIN_TIMEOUT
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
-        fsGroup: 10001 # may read the keys
+        fsGroup: 10001 # lets the process read the keys
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: worker
@@ -28,13 +28,13 @@ spec: # without `replicas`, which the autoscaler sets
           env:
             - name: HOLON_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            # Workers dial in, so nobody has to know where they are.
+            # Workers connect to the coordinators, so they need no stable address.
             - name: HOLON_JOIN
               value: >-
                 tcp://holon-coordinator-0.holon-coordinator:7400?peer=coordinator,
                 tcp://holon-coordinator-1.holon-coordinator:7400?peer=coordinator,
                 tcp://holon-coordinator-2.holon-coordinator:7400?peer=coordinator
-            - { name: HOLON_CONCURRENCY, value: "2" } # as many as processors in `resources`
+            - { name: HOLON_CONCURRENCY, value: "2" } # match the CPUs in `resources`
             - { name: HOLON_SECURITY, value: /keys/own/worker.key_secret }
             - { name: HOLON_AUTHORIZED, value: /keys/known }
             - { name: HOLON_HEALTH, value: "0.0.0.0:8080" }
@@ -46,7 +46,7 @@ spec: # without `replicas`, which the autoscaler sets
             httpGet: { path: /healthz, port: health }
             periodSeconds: 2
             failureThreshold: 60
-          livenessProbe: # a flow that holds up the event loop for a minute ends the worker
+          livenessProbe: # restarts the worker if a flow blocks the event loop for a minute
             httpGet: { path: /healthz, port: health }
             periodSeconds: 10
             timeoutSeconds: 3
@@ -97,8 +97,8 @@ spec:
   metrics:
     - type: External
       external:
-        metric: { name: holon_tasks_waiting } # of the coordinator that leads
-        target: { type: AverageValue, averageValue: "100" } # tasks for each worker
+        metric: { name: holon_tasks_waiting } # exposed by the leading coordinator
+        target: { type: AverageValue, averageValue: "100" } # waiting tasks per worker
   behavior:
     scaleDown:
       stabilizationWindowSeconds: 300
