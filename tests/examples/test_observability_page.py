@@ -1,4 +1,4 @@
-"""`docs/observability.md` has every metric, and Grafana's dashboard only those that there are."""
+"""`docs/observability.md` lists every metric, and the Grafana dashboard uses only real ones."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ DASHBOARD = PAGE.parent / "deploy" / "grafana.json"
 METRIC = re.compile(r"\bholon_\w+")
 
 
-def test_the_table_has_all_metrics_as_they_are() -> None:
+def test_the_table_of_metrics_is_up_to_date() -> None:
     assert PAGE.read_text() == written(), "out of date: make reference"
 
 
-def test_no_two_metrics_have_one_name() -> None:
+def test_metric_names_are_unique() -> None:
     names = [metric.name for metric in ALL_METRICS]
     assert len(names) == len(set(names))
     for metric in ALL_METRICS:
@@ -40,7 +40,7 @@ def test_the_dashboard_shows_metrics_and_labels_that_exist() -> None:
             assert set(re.findall(r"{{(\w+)}}", target["legendFormat"])) <= labels
 
 
-def test_the_dashboard_has_no_panel_on_another() -> None:
+def test_the_dashboard_panels_do_not_overlap() -> None:
     panels = json.loads(DASHBOARD.read_text())["panels"]
     assert len({panel["id"] for panel in panels}) == len(panels)
     taken = set()
