@@ -222,7 +222,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
 
 
 def __getattr__(name: str) -> object:
-    from holon_actors.lazy_names import load  # noqa: PLC0415  # nothing is loaded before
+    from holon_actors.util.lazy_names import load  # noqa: PLC0415  # nothing is loaded before
 
     return load(__name__, name)
 

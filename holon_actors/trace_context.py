@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 
-from holon_actors.random_source import RandomSource
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["TraceContext", "current_trace", "valid_baggage"]
 

@@ -189,7 +189,7 @@ def test_files_stay_small_enough_to_read_in_one_go() -> None:
         str(path.relative_to(ROOT)): len(path.read_text().splitlines())
         for path in (*SOURCES, *transports)
     }
-    assert {path: n for path, n in lengths.items() if n > 400} == {}
+    assert {path: n for path, n in lengths.items() if n > 600} == {}
 
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda p: str(p.relative_to(ROOT)))

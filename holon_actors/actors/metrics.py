@@ -1,6 +1,6 @@
 """The metrics of an actor system: its actors, their mailboxes and handlers, and its links.
 
-What runs on the system, such as an engine, adds its own: see `ActorSystem._metric_sources`.
+What runs on the system, such as an engine, adds its own: see `ActorSystem.add_metrics`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from holon_actors.actors.kernel._inspect import oldest_arrival
 from holon_actors.actors.kernel._meter import BOUNDS_S, HandlerTimes
 from holon_actors.actors.kernel._observed import measure
 from holon_actors.actors.remote.session import Phase
-from holon_actors.metric_values import Distribution, Metric, Readings
+from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
@@ -100,7 +100,7 @@ def _read(system: ActorSystem, readings: Readings) -> None:
     if system._node is not None:
         for conversation in system._node.conversations():
             _read_link(conversation, readings)
-    for source in tuple(system._metric_sources):
+    for source in system.metric_sources:
         source(readings)
 
 

@@ -12,8 +12,8 @@ from holon_actors.actors.kernel._traced_threads import TracedThreadCell
 from holon_actors.actors.process.cell import ProcessCell
 from holon_actors.actors.process.traced_cell import TracedProcessCell
 from holon_actors.actors.remote.traced_messages import tell_of
+from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import current_trace
-from holon_actors.tracer import Tracer, current_tracer
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

@@ -276,7 +276,7 @@ def _memory_limits() -> str:
 
 
 def _cores() -> str:
-    from holon_actors.cgroups import available_cores  # noqa: PLC0415 - a broken one is a finding
+    from holon_actors.util.cgroups import available_cores  # noqa: PLC0415 - a broken one is a finding
 
     return f"{available_cores():g} usable of {os.cpu_count()}"
 
@@ -284,7 +284,7 @@ def _cores() -> str:
 def _memory() -> str:
     import psutil  # noqa: PLC0415 - a broken one is a finding
 
-    from holon_actors.cgroups import memory_quota  # noqa: PLC0415 - as above
+    from holon_actors.util.cgroups import memory_quota  # noqa: PLC0415 - as above
 
     memory = psutil.virtual_memory()
     quota = memory_quota() or memory.total

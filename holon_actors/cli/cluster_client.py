@@ -11,13 +11,13 @@ from typing import Any
 import click
 
 from holon_actors.cli.attach.connection import Access, client_name, security_of
-from holon_actors.cli.cluster_options import JobTarget, addresses_of, naming_key_options
 from holon_actors.cli.errors import FlowFailed
 from holon_actors.cli.execution import FinishedRun
-from holon_actors.cli.progress import progress_bar
+from holon_actors.cli.options.cluster import JobTarget, addresses_of, naming_key_options
+from holon_actors.cli.output.progress import progress_bar
 from holon_actors.distributed import Coordinator, CoordinatorClient, JobError, Progress
+from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.reducers import Reduce, known_by_name
-from holon_actors.distributed.client.verbs import JobVerbs
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow
 
@@ -29,7 +29,7 @@ BACKENDS = ("dask://", "ray://")
 @asynccontextmanager
 async def cluster_at(
     where: str, access: Access, *, keeps_jobs: bool = True
-) -> AsyncIterator[JobVerbs]:
+) -> AsyncIterator[JobApi]:
     """Connect to the coordinators at some addresses. Unless they have to keep jobs, this may be a
     Dask or Ray cluster.
 

@@ -126,7 +126,7 @@ class HolonGroup(click.Group):
         except BrokenPipeError:
             return ExitCode.OK  # the reader of our output has closed the pipe
         except BaseException as error:  # noqa: BLE001 - every error is reported here
-            from holon_actors.cli.reporting import report  # noqa: PLC0415 - rarely needed
+            from holon_actors.cli.output.reporting import report  # noqa: PLC0415 - rarely needed
 
             return report(error, settings)
 

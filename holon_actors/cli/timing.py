@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from holon_actors.cli.table import table_text
+from holon_actors.cli.output.table import table_text
 from holon_actors.runtime import Span
 from holon_actors.viz.node_times import NodeTime, node_times
 from holon_actors.viz.tracing.waterfall import waterfall

@@ -7,11 +7,11 @@ from typing import Any
 
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.execution import FinishedRun, RunOptions, make_engine, run_flow
+from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.logs import readable_logs
-from holon_actors.cli.output import data_only_stdout
-from holon_actors.cli.reporting import note
-from holon_actors.cli.run_input import input_of
+from holon_actors.cli.output.logs import readable_logs
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.flows import Flow
 from holon_actors.runtime import Span
 from holon_actors.typed_values.units import parse_size

@@ -40,7 +40,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
 
 
 def __getattr__(name: str) -> object:
-    from holon_actors.lazy_names import load  # noqa: PLC0415  # programs with Raft need none
+    from holon_actors.util.lazy_names import load  # noqa: PLC0415  # programs with Raft need none
 
     return load(__name__, name)
 

@@ -21,7 +21,7 @@ from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.remote.endpoints import endpoint_text, findable_endpoint, named_peer
 from holon_actors.actors.remote.peer import Peer
 from holon_actors.mesh.discovery.node_facts import with_peer
-from holon_actors.mesh.retry_pause import retry_pause
+from holon_actors.util.backoff import jittered_backoff_s
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -122,5 +122,5 @@ class PeerLink(Actor):
         self._peer = None
         self._failures += 1
         self.parent.tell(NotLinked(self._url, reason), self.ref)
-        pause_s = retry_pause(min(self._failures, 6), RETRY_S, RETRY_MAX_S, self.system.rng)
+        pause_s = jittered_backoff_s(min(self._failures, 6), RETRY_S, RETRY_MAX_S, self.system.rng)
         self.schedule(pause_s, _Connect())

@@ -118,7 +118,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
 
 
 def __getattr__(name: str) -> object:
-    from holon_actors.lazy_names import load  # noqa: PLC0415  # many programs need no other name
+    from holon_actors.util.lazy_names import load  # noqa: PLC0415  # many programs need no other name
 
     return load(__name__, name)
 

@@ -13,7 +13,7 @@ from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring
 from holon_actors.flows._naming import find_importable, undecorated
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, read_parameters
-from holon_actors.module_places import portable
+from holon_actors.interprocess.module_places import portable
 
 
 @dataclass(frozen=True, eq=False)

@@ -26,7 +26,7 @@ from holon_actors.flows._naming import find_importable, importable
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import active_probe
-from holon_actors.module_places import portable
+from holon_actors.interprocess.module_places import portable
 
 if TYPE_CHECKING:
     from inspect import Signature

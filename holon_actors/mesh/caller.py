@@ -30,18 +30,20 @@ from holon_actors.mesh.attempts import End, may_retry, outcome_of
 from holon_actors.mesh.balancing import Outcome, Pick
 from holon_actors.mesh.errors import (
     CallTimeout,
+    MeshError,
     NoHealthyEndpoint,
+    ServiceNotFound,
     ServiceOverloaded,
 )
 from holon_actors.mesh.messages import Answered, CallFlow, CancelCall
-from holon_actors.mesh.missing_service import missing_service
 from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import KnownNode, Service, ServiceTable
 from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.options import check_number
-from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import Code, OutcomeUnknown
+from holon_actors.serving.errors import listed
+from holon_actors.trace_context import current_trace
 
 __all__ = ["Caller", "Calling"]
 
@@ -375,3 +377,27 @@ def result_of(answered: Answered) -> Any:
     if answered.code == _OK:
         return answered.value
     raise rebuild(answered.error)
+
+
+def missing_service(table: ServiceTable, name: str, version: str | None) -> MeshError:
+    """Return the error for a service that the table does not have."""
+    if ending := table.ending(name, version):
+        return NoHealthyEndpoint(name, "the nodes that have it take no more calls", ending)
+    versions = table.versions(name)
+    if version is not None and versions:
+        return ServiceNotFound(name, f"no version {version!r}; there is {listed(versions)}")
+    flows = table.flows
+    names = ", ".join(flows[:20]) + (", ..." if len(flows) > 20 else "")
+    nodes = len(table.nodes)
+    out_of_reach = table.out_of_reach
+    if not nodes and out_of_reach:
+        reason = next(iter(out_of_reach.values()))
+        return NoHealthyEndpoint(name, f"no node answers: {reason}", out_of_reach)
+    if not nodes and table.is_awaited:
+        return NoHealthyEndpoint(name, "discovery has not answered yet")
+    if not nodes:
+        return ServiceNotFound(name, "discovery knows no node that answers")
+    text = f"none of {nodes} nodes has it; there is {names or 'none'}"
+    if out_of_reach:
+        text += f"; another is not used: {next(iter(out_of_reach.values()))}"
+    return ServiceNotFound(name, text, out_of_reach)

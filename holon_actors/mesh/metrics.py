@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from holon_actors.mesh.service_table import ServiceTable
-from holon_actors.metric_values import Distribution, Metric, Readings
 from holon_actors.serving.statistics import BOUNDS_S
+from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
 __all__ = ["METRICS", "read_router"]
 

@@ -15,19 +15,18 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context, current_context
 from holon_actors.flows.schema import prepare_input
+from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
 from holon_actors.mesh.messages import Offers
 from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, NodeActor, current_node
 from holon_actors.mesh.offers import offer_of
-from holon_actors.mesh.passing_on import pass_on
 from holon_actors.mesh.router import Router
 from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
 from holon_actors.runtime.options import check_seconds
 from holon_actors.runtime.outside_waits import without_slot
-from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import (
     Answer,
     Call,
@@ -39,7 +38,8 @@ from holon_actors.serving import (
 )
 from holon_actors.serving.catalog import Flows
 from holon_actors.serving.last_notice import give_last_notice
-from holon_actors.serving.life import FlowServing
+from holon_actors.serving.lifecycle import FlowServing
+from holon_actors.trace_context import current_trace
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -348,3 +348,16 @@ async def call(service: str, data: Any = None, **options: Any) -> Any:
     if node is None:
         raise ConfigError("mesh.call(...): only in a flow that a node serves; use a Router")
     return await node.call(service, data, **options)
+
+
+async def pass_on(caller: Caller, call: Call) -> Any:
+    """Return the result of a flow without the flow's classes: see `plain_results`."""
+
+    def begin(left: float | None) -> Calling:
+        key = call.idempotency_key
+        return caller.begin(call.flow, call.input, left, call.version, None, key)
+
+    calling = await caller.begin_patiently(begin, call.timeout)
+    calling.plain = True
+    calling.json = call.json
+    return await caller.run(calling)

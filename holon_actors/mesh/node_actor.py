@@ -26,9 +26,9 @@ from holon_actors.mesh.messages import (
 )
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.mesh.views import with_schemas
-from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Answer, Call, Code, FlowServer
 from holon_actors.serving.last_notice import ListPeers
+from holon_actors.trace_context import TraceContext
 
 __all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
 

@@ -18,9 +18,9 @@ from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
 from holon_actors.mesh.discovery.removals import WINDOW_S, RemovalLimit
 from holon_actors.mesh.messages import CheckHealth, Offers, Subscribe
 from holon_actors.mesh.node_actor import ACTOR_NAME
-from holon_actors.mesh.retry_pause import retry_pause
 from holon_actors.mesh.service_table import KnownNode, ServiceTable
 from holon_actors.serving import Code
+from holon_actors.util.backoff import jittered_backoff_s
 
 __all__ = ["Check", "DiscoveryActor", "NodeLink"]
 
@@ -125,7 +125,7 @@ class DiscoveryActor(Actor):
         _logger.warning("discovery failed, and is asked again: %r", error)
         self._check_known()
         self._failures += 1
-        pause_s = retry_pause(self._failures, RETRY_S, RETRY_MAX_S, self.system.rng)
+        pause_s = jittered_backoff_s(self._failures, RETRY_S, RETRY_MAX_S, self.system.rng)
         self.schedule(pause_s, _Watch())
 
     def _on_change(self, change: Change) -> None:
@@ -280,7 +280,7 @@ class NodeLink(Actor):
         """Try again after a pause that grows, and is never the same for all routers."""
         self._settle()
         self._failures += 1
-        pause_s = retry_pause(self._failures, RETRY_S, RETRY_MAX_S, self.system.rng)
+        pause_s = jittered_backoff_s(self._failures, RETRY_S, RETRY_MAX_S, self.system.rng)
         self.schedule(pause_s, _Connect())
 
     def _settle(self) -> None:

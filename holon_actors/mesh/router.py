@@ -4,25 +4,26 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorSystem
+from holon_actors.errors import ConfigError
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.strategies import check_strategy
 from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import check_discovery
 from holon_actors.mesh.errors import NoHealthyEndpoint
-from holon_actors.mesh.hedging import hedged
 from holon_actors.mesh.metrics import read_router
 from holon_actors.mesh.node_link import CONNECT_S, DiscoveryActor
 from holon_actors.mesh.service_table import ServiceTable
 from holon_actors.mesh.streams import stream
 from holon_actors.mesh.views import described
-from holon_actors.metric_values import Readings
 from holon_actors.runtime import RetryBudget
-from holon_actors.serving.life import Startable
-from holon_actors.tracer import hop
+from holon_actors.serving.lifecycle import Startable
+from holon_actors.telemetry.metric_values import Readings
+from holon_actors.telemetry.tracer import hop
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -84,7 +85,7 @@ class Router(Startable):
     async def start(self) -> None:
         """Find the nodes. Returns once those that are known first have answered, or did not."""
         known = self.system.loop.create_future()
-        self.system._metric_sources[self._read_metrics] = None
+        self.system.add_metrics(self._read_metrics)
         self._caller.actor = self.system.spawn(DiscoveryActor, self._discovery, self._table, known)
         try:
             await asyncio.wait([known], timeout=2 * CONNECT_S)
@@ -95,7 +96,7 @@ class Router(Startable):
     async def stop(self) -> None:
         """End the links to the nodes. Calls under way end with `SystemNotRunning`."""
         actor, self._caller.actor = self._caller.actor, None
-        self.system._metric_sources.pop(self._read_metrics, None)
+        self.system.remove_metrics(self._read_metrics)
         if self._own_system:
             await self.system.shutdown()
         elif actor is not None:
@@ -194,3 +195,29 @@ class Router(Startable):
     def describe(self) -> list[dict[str, Any]]:
         """Return the services that nodes offer, with what is known of their endpoints, as JSON."""
         return described(self._table, self.system.loop.time())
+
+
+async def hedged(caller: Caller, calling: Calling) -> Any:
+    """Return the first result. Raises `ConfigError` for a flow that must run once only."""
+    found = calling.found
+    if found.at_most_once:
+        raise ConfigError(f"hedge({calling.service!r}): the flow is not idempotent")
+    loop = caller.system.loop
+    first = loop.create_task(caller.run(calling))
+    tasks = [first]
+    try:
+        await asyncio.wait(tasks, timeout=found.most_s)
+        if not first.done() and len(found.offers) > 1 and caller.may_repeat(calling):
+            tried = [*calling.tried, calling.sent_to]
+            tasks.append(loop.create_task(caller.run(replace(calling, tried=tried, urls=[]))))
+        while True:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                tasks.remove(task)
+                if task.exception() is None or not tasks:
+                    return task.result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        # The error of a call that nobody waits for any more is no news.
+        await asyncio.gather(*tasks, return_exceptions=True)

@@ -15,7 +15,7 @@ from holon_actors.flows.inputs import Parameters, bind_input
 from holon_actors.mesh.balancing import Balancer, Endpoint
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.offers import parameters_of
-from holon_actors.mesh.usual_time import UsualTime
+from holon_actors.mesh.quantile import LatencyQuantile
 from holon_actors.runtime import RetryBudget
 from holon_actors.runtime.recovery import RetryLedger
 from holon_actors.serving import Code, FlowStatistics
@@ -59,8 +59,8 @@ class Service:
     inputs: Counter[Parameters | None] = field(default_factory=Counter)
     once: int = 0  # offers of flows that must not run again
     statistics: FlowStatistics = field(default_factory=FlowStatistics)
-    _half: UsualTime = field(default_factory=lambda: UsualTime(0.5))
-    _most: UsualTime = field(default_factory=lambda: UsualTime(0.95))
+    _half: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.5))
+    _most: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.95))
 
     @property
     def half_s(self) -> float:

@@ -20,9 +20,9 @@ from io import BytesIO
 from pathlib import Path
 from typing import Any
 
-from holon_actors.context_parts import code_dumps, code_pickler
 from holon_actors.flows import Flow
-from holon_actors.module_places import with_places
+from holon_actors.interprocess.context_parts import code_dumps, code_pickler
+from holon_actors.interprocess.module_places import with_places
 
 __all__ = ["ADVICE", "dumps_flow", "dumps_value"]
 

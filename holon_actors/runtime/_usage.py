@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 import psutil
 
-from holon_actors.cgroups import available_cores
 from holon_actors.runtime.resources import Usage
+from holon_actors.util.cgroups import available_cores
 
 __all__ = ["ProcessTree"]
 

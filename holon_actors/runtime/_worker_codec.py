@@ -10,7 +10,7 @@ from __future__ import annotations
 import pickle
 from typing import Any, NamedTuple
 
-from holon_actors.module_places import learn, places_named_in
+from holon_actors.interprocess.module_places import learn, places_named_in
 
 __all__ = ["WorkerReply", "WorkerRequest", "is_plain", "pack", "pickled", "unpack"]
 

@@ -21,11 +21,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from holon_actors.error_parts import error_text, pack_error, type_name
-from holon_actors.interrupts import EXITS
-from holon_actors.log_records import Levels, LogSender
-from holon_actors.processes import FrameReader, end_with_parent, flush_output, framed
+from holon_actors.interprocess.error_parts import error_text, pack_error, type_name
+from holon_actors.interprocess.log_records import Levels, LogSender
+from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest, pack, unpack
+from holon_actors.util.interrupts import EXITS
 
 try:
     import resource

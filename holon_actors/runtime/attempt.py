@@ -14,11 +14,11 @@ from contextvars import Context
 from types import CoroutineType
 from typing import Any
 
-from holon_actors.interrupts import is_from_user
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.trace import SpanRecorder
+from holon_actors.util.interrupts import is_from_user
 
 __all__ = ["Clock", "Outcome", "begin", "drive", "perform"]
 

@@ -20,9 +20,7 @@ from typing import Any, Literal, Self, TypeVar
 from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
-from holon_actors.deprecation import deprecated
 from holon_actors.flows import Flow, Isolation
-from holon_actors.metric_values import Readings
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongThread
@@ -47,6 +45,8 @@ from holon_actors.runtime.stats import EngineStats
 from holon_actors.runtime.streaming import stream, submit_stream
 from holon_actors.runtime.submission import make_execution
 from holon_actors.runtime.workload import Workload
+from holon_actors.telemetry.metric_values import Readings
+from holon_actors.util.deprecation import deprecated
 
 __all__ = ["Engine", "PriorityLevel"]
 
@@ -125,6 +125,11 @@ class Engine:
 
     # --- start and shutdown ---
 
+    @property
+    def state(self) -> Literal["new", "starting", "running", "draining", "closed"]:
+        """Where the engine is in its life cycle. It accepts executions while it is "running"."""
+        return self._state
+
     async def __aenter__(self) -> Self:
         await self.start()
         return self
@@ -188,7 +193,7 @@ class Engine:
             undo.callback(self._supervisor.kill)
             await self._engine_state.is_up.wait()
             undo.pop_all()
-        self.system._metric_sources[self._read_metrics] = None
+        self.system.add_metrics(self._read_metrics)
 
     def _read_metrics(self, readings: Readings) -> None:
         read_engine(self.name, self.stats(), readings)
@@ -239,7 +244,7 @@ class Engine:
         last_resort = self._loop.call_later(grace_s, self._supervisor.kill)
         await self._ended.wait()
         last_resort.cancel()
-        self.system._metric_sources.pop(self._read_metrics, None)
+        self.system.remove_metrics(self._read_metrics)
         if self._given_system is None:
             await self.system.shutdown()
         self._state = "closed"

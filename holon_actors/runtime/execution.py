@@ -12,9 +12,9 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holon_actors.deprecation import deprecated
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.status import MOVES, Status
+from holon_actors.util.deprecation import deprecated
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow

@@ -13,11 +13,11 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import Actor, ActorRef
-from holon_actors.interrupts import is_from_user
 from holon_actors.runtime.attempt import begin, context_of, drive, perform
 from holon_actors.runtime.messages import AnyLease, RunLease
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.threads import WorkerThread
+from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState

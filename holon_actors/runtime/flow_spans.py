@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.trace import Trace
+from holon_actors.telemetry.tracer import SpanKind, Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
-from holon_actors.tracer import SpanKind, Tracer, current_tracer
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem

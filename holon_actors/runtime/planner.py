@@ -12,13 +12,13 @@ only while they end within `SLICE_S`. An executor returns the remaining jobs aft
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Generic, Literal, Protocol, TypeVar
 
-from holon_actors.runtime.completion_rate import CompletionRate
 from holon_actors.runtime.errors import EngineOverloaded
-from holon_actors.runtime.job_queue import JobQueue
+from holon_actors.runtime.execution_queue import ExecutionQueue
 from holon_actors.runtime.leases import LeaseTable, SlotLease
 from holon_actors.runtime.rate_limit import TokenBucket
 
@@ -27,6 +27,11 @@ __all__ = ["SLICE_S", "Job", "Plan", "Planner"]
 SLICE_S = 0.002  # the time for one slice; an urgent job may have to wait this long
 _SLICE_MAX = 128
 _SLICED = frozenset({"inline", "thread", "process"})
+
+_MEMORY_S = 10.0  # time constant of the exponential decay
+_SHORTEST_S = 0.01
+_LONGEST_S = 60.0
+_UNKNOWN_S = 1.0  # the answer before anything has finished
 
 
 class Job(Protocol):
@@ -67,7 +72,7 @@ class Planner(Generic[J]):
         bucket: TokenBucket | None,
         now: float,
     ) -> None:
-        self.queue: JobQueue[J] = JobQueue(ageing_s)
+        self.queue: ExecutionQueue[J] = ExecutionQueue(ageing_s)
         self.leases: LeaseTable[J] = LeaseTable(max_concurrency)
         self._queue_size = queue_size
         self._bucket = bucket
@@ -202,3 +207,37 @@ class Planner(Generic[J]):
             self._slice_limit[isolation] = 1
         elif took_s <= SLICE_S / 2:
             self._slice_limit[isolation] = min(limit * 2, _SLICE_MAX)
+
+
+class CompletionRate:
+    """An exponentially decaying count of finished executions. Takes the time as an argument."""
+
+    __slots__ = ("_at", "_level", "_since")
+
+    def __init__(self, now: float) -> None:
+        self._since = now
+        self._at = now
+        self._level = 0.0
+
+    def note(self, count: int, now: float) -> None:
+        """Add `count` finished executions."""
+        self._level = self._faded(now) + count
+        self._at = now
+
+    def retry_after_s(self, waiting: int, now: float) -> float:
+        """Return the seconds until a tenth of the queue, and at least one place, is expected to be
+        free.
+
+        A tenth leaves room for all callers that are rejected meanwhile. With one free place, most
+        would find the queue full again.
+        """
+        level = self._faded(now)
+        if level < 1e-3:
+            return _UNKNOWN_S
+        # Early on, the count covers less than the time constant: use the time really covered.
+        covered_s = _MEMORY_S * (1 - math.exp(-max(now - self._since, 0.001) / _MEMORY_S))
+        wait_s = max(waiting / 10, 1.0) * covered_s / level
+        return min(max(wait_s, _SHORTEST_S), _LONGEST_S)
+
+    def _faded(self, now: float) -> float:
+        return self._level * math.exp(-max(now - self._at, 0.0) / _MEMORY_S)

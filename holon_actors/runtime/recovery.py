@@ -16,7 +16,6 @@ from typing import Literal
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
-from holon_actors.random_source import UniformSource
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
     EngineClosed,
@@ -28,6 +27,8 @@ from holon_actors.runtime.errors import (
     annotate,
 )
 from holon_actors.runtime.options import check_number, check_whole
+from holon_actors.util.backoff import GROWTHS, backoff_s
+from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ErrorRecovery", "RetryBudget", "RetryLedger"]
@@ -103,7 +104,7 @@ class ErrorRecovery:
         check_whole("ErrorRecovery(max_crashes", self.max_crashes, 1)
         check_number("ErrorRecovery(delay", self.delay)
         check_number("ErrorRecovery(max_delay", self.max_delay)
-        if self.backoff not in ("exponential", "linear", "constant"):
+        if self.backoff not in GROWTHS:
             raise ConfigError(
                 f"ErrorRecovery(backoff={self.backoff!r}): exponential, linear or constant"
             )
@@ -121,14 +122,7 @@ class ErrorRecovery:
 
     def next_delay(self, attempt: int, rng: UniformSource) -> float:
         """Return the seconds to wait before retry number `attempt` (from 1)."""
-        if self.backoff == "exponential":
-            # The exponent is limited, as 2.0 ** 5000 does not fit a float.
-            wait_s = self.delay * 2.0 ** min(attempt - 1, 1000)
-        elif self.backoff == "linear":
-            wait_s = self.delay * attempt
-        else:
-            wait_s = self.delay
-        wait_s = min(wait_s, self.max_delay)
+        wait_s = backoff_s(attempt, self.delay, self.max_delay, self.backoff)
         return wait_s * rng.random() if self.jitter else wait_s
 
     def covers(self, error: BaseException, attempts: int, crashes: int) -> bool:

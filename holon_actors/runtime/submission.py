@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
-from holon_actors.interrupts import is_from_user
 from holon_actors.runtime.attempt import Clock, Outcome, begin, drive, perform
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.execution import Execution
@@ -30,6 +29,7 @@ from holon_actors.runtime.nesting import (
 from holon_actors.runtime.options import PriorityLevel, check_seconds, level_of
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.trace import Trace
+from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine

@@ -13,9 +13,9 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Literal
 
-from holon_actors.deprecation import deprecated
 from holon_actors.flows.probe import active_probe
 from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.util.deprecation import deprecated
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:

@@ -20,8 +20,8 @@ from pathlib import Path
 
 from holon_transports import Buffer
 
-from holon_actors.log_records import LevelWatch, LogReceiver
-from holon_actors.processes import FrameReader, framed, import_path
+from holon_actors.interprocess.log_records import LevelWatch, LogReceiver
+from holon_actors.interprocess.processes import FrameReader, framed, import_path
 from holon_actors.runtime._end_watch import EndWatch
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 import psutil
 
-from holon_actors.context_parts import packed_variables
-from holon_actors.error_parts import unpack_error
 from holon_actors.flows import current_context
-from holon_actors.module_places import with_places
+from holon_actors.interprocess.context_parts import packed_variables
+from holon_actors.interprocess.error_parts import unpack_error
+from holon_actors.interprocess.module_places import with_places
 from holon_actors.runtime._main_script import ADVICE, dumps_value
 from holon_actors.runtime._worker_codec import (
     WorkerReply,

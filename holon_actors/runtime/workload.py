@@ -13,7 +13,6 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from holon_actors.interrupts import EXITS
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WorkerCrashed, annotate
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
@@ -22,6 +21,7 @@ from holon_actors.runtime.planner import Planner
 from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
 from holon_actors.runtime.stats import Counters
 from holon_actors.runtime.status import Status
+from holon_actors.util.interrupts import EXITS
 
 __all__ = ["Workload"]
 

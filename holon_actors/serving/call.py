@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.runtime import PriorityLevel
-from holon_actors.runtime.trace_context import TraceContext
+from holon_actors.trace_context import TraceContext
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Answer", "Call", "Code"]

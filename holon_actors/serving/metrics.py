@@ -7,8 +7,8 @@ from typing import Any
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.metrics import read_system
-from holon_actors.metric_values import Distribution, Metric, Readings
 from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
+from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
 __all__ = ["METRICS", "metrics_text", "read_flows", "systems_of"]
 

@@ -10,14 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
+from math import inf
 from typing import Any
 
 from holon_actors.flows import Context, Flow, FlowInputError
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.schema import prepare_input
 from holon_actors.flows.shape import entry_of
-from holon_actors.metric_values import Readings
-from holon_actors.random_source import RandomSource
 from holon_actors.runtime import (
     Engine,
     EngineClosed,
@@ -34,14 +33,15 @@ from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import each
 from holon_actors.serving.errors import FlowNotServed, ServerDraining, StreamNeeded
-from holon_actors.serving.expired_calls import DropLimit
 from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.metrics import read_flows
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
+from holon_actors.telemetry.metric_values import Readings
+from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace, valid_baggage
-from holon_actors.tracer import Tracer
 from holon_actors.typed_values.json_values import exact_value
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["FlowServer"]
 
@@ -49,6 +49,10 @@ Put = Callable[[Any], Awaitable[None]]
 
 TIMEOUT_S = 30.0  # of a call that tells none
 DRAIN_RETRY_S = 1.0
+
+WINDOW_S = 10.0
+SHARE_MAX = 0.2  # of the calls in this time
+DROPS_MIN = 10  # may be dropped in this time, however few calls come
 
 
 class FlowServer:
@@ -312,3 +316,29 @@ def _is_cancelled() -> bool:
     """True if somebody has cancelled the running task."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
+
+
+class DropLimit:
+    """Decides which expired calls of one flow are dropped.
+
+    Usually no caller waits for such a call any more. But one that computes its deadlines with a
+    wrong clock sends nothing else, and would never get a response.
+    """
+
+    __slots__ = ("_calls_before", "_dropped", "_since")
+
+    def __init__(self) -> None:
+        self._since = -inf
+        self._calls_before = 0
+        self._dropped = 0
+
+    def may_drop(self, calls: int, now: float) -> bool:
+        """Return whether to drop an expired call, and count it. `calls` is the number of all calls
+        of the flow so far.
+        """
+        if now - self._since >= WINDOW_S:
+            self._since, self._calls_before, self._dropped = now, calls, 0
+        if self._dropped >= max(DROPS_MIN, SHARE_MAX * (calls - self._calls_before)):
+            return False
+        self._dropped += 1
+        return True

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable
 from holon_transports import EndpointInUse, Frames, InvalidEndpoint
 from holon_transports.endpoints import parse_endpoint
 
-from holon_actors.deprecation import deprecated
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.chance import S
 from holon_actors.testing._choices.tape import Stream
@@ -28,6 +27,7 @@ from holon_actors.testing._network.routes import Route
 from holon_actors.testing._network.transport import SimChannel, SimPacket, SimTransport
 from holon_actors.testing.delays import Constant
 from holon_actors.testing.profiles import LinkProfile, LinkStatistics
+from holon_actors.util.deprecation import deprecated
 
 __all__ = ["SimNetwork"]
 

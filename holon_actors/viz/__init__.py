@@ -8,7 +8,7 @@ The module of a name is loaded when the name is first used, as most programs nee
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # the one list of public names; see `lazy_names`
-    from holon_actors.tracer import SpanRecord as SpanRecord
+    from holon_actors.telemetry.tracer import SpanRecord as SpanRecord
     from holon_actors.viz.dashboard import Dashboard as Dashboard
     from holon_actors.viz.debugger import Breakpoint as Breakpoint
     from holon_actors.viz.debugger import Debugger as Debugger
@@ -33,7 +33,7 @@ if TYPE_CHECKING:  # the one list of public names; see `lazy_names`
 
 
 def __getattr__(name: str) -> object:
-    from holon_actors.lazy_names import load  # noqa: PLC0415
+    from holon_actors.util.lazy_names import load  # noqa: PLC0415
 
     return load(__name__, name)
 

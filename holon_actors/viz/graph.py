@@ -7,6 +7,8 @@ gives the same text.
 from __future__ import annotations
 
 import json
+import shutil
+import subprocess
 from collections.abc import Iterable
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Literal, get_args
@@ -16,10 +18,10 @@ from holon_actors.flows import Flow
 from holon_actors.runtime import Span
 from holon_actors.viz.dot import to_dot
 from holon_actors.viz.drawing import Drawing
+from holon_actors.viz.errors import GraphvizFailed, GraphvizMissing
 from holon_actors.viz.flow_drawing import draw
 from holon_actors.viz.mermaid import to_mermaid
 from holon_actors.viz.node_times import node_times
-from holon_actors.viz.svg import to_svg
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
 __all__ = ["Format", "render", "visualize"]
 
 Format = Literal["dot", "mermaid", "json", "svg"]
+
+DRAWING_TIMEOUT_S = 60.0
 
 
 def visualize(
@@ -79,3 +83,27 @@ def render(drawing: Drawing, data: Any, form: Format) -> str:
             return json.dumps(data, indent=2, ensure_ascii=False)
         case "svg":
             return to_svg(to_dot(drawing))
+
+
+def to_svg(dot_text: str) -> str:
+    """Return the SVG that Graphviz draws. Raises `GraphvizMissing` and `GraphvizFailed`."""
+    program = shutil.which("dot")
+    if program is None:
+        raise GraphvizMissing
+    try:
+        ran = subprocess.run(  # noqa: S603 - the program the user's own PATH names
+            [program, "-Tsvg"],
+            input=dot_text,
+            capture_output=True,
+            encoding="utf-8",
+            timeout=DRAWING_TIMEOUT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        raise GraphvizFailed(f"no picture within {DRAWING_TIMEOUT_S:g}s") from error
+    except OSError as error:
+        raise GraphvizFailed(str(error)) from error
+
+    if ran.returncode != 0:
+        raise GraphvizFailed(ran.stderr.strip() or f"exit status {ran.returncode}")
+    return ran.stdout.rstrip("\n")

@@ -8,7 +8,7 @@ from typing import Any
 from holon_actors import Actor, ActorRef, ActorSystem
 from holon_actors.actors import metrics
 from holon_actors.actors.metrics import read_system
-from holon_actors.metric_values import Distribution
+from holon_actors.telemetry.metric_values import Distribution
 from tests.actors.kit import Boom, Echo, Scripted, until
 from tests.support.account import Account, Balance
 

@@ -21,7 +21,7 @@ from holon_actors import (
     Unbounded,
 )
 from holon_actors.actors.tracing import trace_actors, untrace_actors
-from holon_actors.tracer import SpanRecord, Tracer
+from holon_actors.telemetry.tracer import SpanRecord, Tracer
 from tests.actors.kit import Collector, Echo, HowMany, until
 
 

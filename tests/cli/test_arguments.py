@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from holon_actors.cli.arguments import FlowInput
 from holon_actors.cli.errors import InputMissing, InputRejected
 from holon_actors.cli.formats import Document
+from holon_actors.cli.input.arguments import FlowInput
 from holon_actors.flows import FlowInputError, coerce_input, flow
 
 LIMIT = 1000

@@ -2,7 +2,7 @@
 
 import pytest
 
-from holon_actors.cli.case_entries import case_entries
+from holon_actors.cli.cases.case import case_entries
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Document, parse_text
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from holon_actors.cli.cases import Case, judge_error, judge_result, parse_cases, select
-from holon_actors.cli.difference import EXACT, Difference
+from holon_actors.cli.cases.case import Case, judge_error, judge_result, parse_cases, select
+from holon_actors.cli.cases.difference import EXACT, Difference
 from holon_actors.cli.errors import CaseFileError
 from holon_actors.cli.formats import Document
 

@@ -9,8 +9,8 @@ import psutil
 import pytest
 from holon_transports import EndpointRefused
 
-from holon_actors.cli.cluster_options import addresses_of, naming_key_options
-from holon_actors.cli.local_cluster import Member
+from holon_actors.cli.options.cluster import addresses_of, naming_key_options
+from holon_actors.cli.servers.local_cluster import Member
 
 
 def test_addresses_are_separated_by_commas() -> None:

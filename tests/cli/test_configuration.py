@@ -15,8 +15,8 @@ from holon_transports.keys import write_key_pair
 
 from holon_actors.cli.commands import consume, coordinator, node, serve, worker
 from holon_actors.cli.commands.node import command as node_command
-from holon_actors.cli.configuration import SECRETS, VARIABLES
 from holon_actors.cli.main import cli
+from holon_actors.cli.options.configuration import SECRETS, VARIABLES
 
 DOCS = Path(__file__).parents[2] / "docs"
 FLOWS = "from holon_actors import flow\nadd = flow(max, name='add')\n"

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.cli.difference import MISSING, Difference, Tolerance, differences
+from holon_actors.cli.cases.difference import MISSING, Difference, Tolerance, differences
 
 json_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(),

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from holon_actors.cli.errors import InputMissing, InputRejected
-from holon_actors.cli.inputs import looks_like_file, read_document, read_file, read_stdin
+from holon_actors.cli.input.documents import looks_like_file, read_document, read_file, read_stdin
 
 LIMIT = 1000
 

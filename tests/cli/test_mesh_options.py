@@ -3,7 +3,7 @@
 import pytest
 
 from holon_actors import mesh
-from holon_actors.cli.mesh_options import discovery_of
+from holon_actors.cli.options.mesh import discovery_of
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from holon_actors.cli.arguments import FlowInput
 from holon_actors.cli.errors import InputRejected
-from holon_actors.cli.named_values import read_values
+from holon_actors.cli.input.arguments import FlowInput
+from holon_actors.cli.input.named_values import read_values
 from holon_actors.flows import FlowInputError, coerce_input, flow
 
 

@@ -3,8 +3,8 @@
 import json
 from xml.etree import ElementTree as ET
 
-from holon_actors.cli.difference import MISSING, Difference
-from holon_actors.cli.outcomes import Outcome, as_data, as_junit, as_lines, counts
+from holon_actors.cli.cases.difference import MISSING, Difference
+from holon_actors.cli.cases.outcomes import Outcome, as_data, as_junit, as_lines, counts
 
 PASSED = Outcome(name="good", flow="add", status="passed", duration_s=0.5)
 FAILED = Outcome(

@@ -8,7 +8,13 @@ import sys
 import pytest
 
 from holon_actors.cli.errors import OutputRejected
-from holon_actors.cli.output import check_writable, data_only_stdout, emit, render, write_file
+from holon_actors.cli.output.writing import (
+    check_writable,
+    data_only_stdout,
+    emit,
+    render,
+    write_file,
+)
 
 ROWS = [{"year": "2012", "rain": 1226.0, "leap": True}, {"year": "2013", "rain": None}]
 

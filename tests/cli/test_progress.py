@@ -6,8 +6,8 @@ from contextlib import redirect_stderr
 
 import pytest
 
-from holon_actors.cli import progress
-from holon_actors.cli.progress import progress_bar
+from holon_actors.cli.output import progress
+from holon_actors.cli.output.progress import progress_bar
 
 
 class Terminal(io.StringIO):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holon_actors.cli.served_flows import flows_of_packages, flows_to_serve
+from holon_actors.cli.servers.served_flows import flows_of_packages, flows_to_serve
 from holon_actors.flows.loading_errors import NoFlows
 
 SOURCE = """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holon_actors import flow
-from holon_actors.cli.serving import ServingOptions, _traces
+from holon_actors.cli.servers.serving import ServingOptions, _traces
 from holon_actors.integrations.http import HttpClient, HttpServer
 from tests.support.collector import collecting
 

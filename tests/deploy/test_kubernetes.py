@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Engine
-from holon_actors.cli.params import DURATION
+from holon_actors.cli.options.params import DURATION
 from holon_actors.flows.loading import load_flows
 from tests.deploy.deployed import (
     KUBERNETES,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from holon_actors.cli.params import DURATION
+from holon_actors.cli.options.params import DURATION
 from tests.deploy.deployed import SYSTEMD, settings_of
 
 UNITS = sorted(SYSTEMD.glob("*.service"))

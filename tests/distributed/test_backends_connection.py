@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner
 
 from holon_actors import ConfigError, MissingExtra, UnpicklableFlow, flow
-from holon_actors.cli.loading import load_one
+from holon_actors.cli.input.loading import load_one
 from holon_actors.cli.main import cli
 from holon_actors.distributed import Coordinator, NoWorkers
 from holon_actors.distributed.backends import choice

@@ -21,7 +21,7 @@ from holon_actors.distributed import (
     SchedulingSettings,
     Worker,
 )
-from holon_actors.distributed.client.verbs import JobVerbs
+from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.consensus import LogLost, RaftSettings
 from holon_actors.distributed.coordinator import job_runner
 from holon_actors.distributed.coordinator.job_table import JobTable
@@ -87,12 +87,12 @@ async def work(system: ActorSystem) -> None:
     await worker_of(system).start()
 
 
-async def use(client: JobVerbs) -> None:
+async def use(client: JobApi) -> None:
     async with aclosing(client.map(double, range(ITEMS))) as results:
         assert [result async for result in results] == [2 * x for x in range(ITEMS)]
 
 
-async def submit(client: JobVerbs, id: str) -> None:  # noqa: A002
+async def submit(client: JobApi, id: str) -> None:  # noqa: A002
     data = list(range(ITEMS))
     job = await client.submit(total, data, id=id, partition="data", reduce=sum)
     assert await job == sum(data)

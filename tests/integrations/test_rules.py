@@ -16,8 +16,8 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from holon_actors import Engine, flow
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
-from holon_actors.runtime.trace_context import TraceContext, current_trace
 from holon_actors.serving import Code
+from holon_actors.trace_context import TraceContext, current_trace
 from tests.support.waiting import until
 
 gates: list[asyncio.Event] = []

@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from holon_actors.mesh.balancing import Balancer
 from holon_actors.mesh.caller import Caller, Calling
-from holon_actors.mesh.hedging import hedged
+from holon_actors.mesh.router import hedged
 from holon_actors.mesh.service_table import Service
 from holon_actors.runtime import RetryBudget
 from holon_actors.runtime.recovery import RetryLedger

@@ -5,7 +5,7 @@ from __future__ import annotations
 from holon_actors import flow
 from holon_actors.actors.metrics import read_system
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery, metrics
-from holon_actors.metric_values import Distribution
+from holon_actors.telemetry.metric_values import Distribution
 
 
 @flow

@@ -11,9 +11,9 @@ from holon_actors import Engine, flow
 from holon_actors.flows import context, current_context
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery, call
 from holon_actors.runtime import time_remaining
-from holon_actors.runtime.trace_context import TraceContext, current_trace
 from holon_actors.serving import Call
 from holon_actors.testing import Simulation
+from holon_actors.trace_context import TraceContext, current_trace
 
 ABOVE = TraceContext("1" * 32, "2" * 16, state="vendor=1")
 DISCOVERY = StaticDiscovery(["sim://one", "sim://other"])

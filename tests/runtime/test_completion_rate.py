@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.runtime.completion_rate import CompletionRate
+from holon_actors.runtime.planner import CompletionRate
 
 
 def test_before_anything_has_finished_the_wait_is_a_second() -> None:

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from holon_actors.runtime.trace_context import TraceContext
+from holon_actors.trace_context import TraceContext
 
 TRACE, SPAN = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 

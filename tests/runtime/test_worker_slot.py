@@ -14,7 +14,7 @@ import psutil
 import pytest
 
 from holon_actors.flows import flow, load_flow
-from holon_actors.processes import framed
+from holon_actors.interprocess.processes import framed
 from holon_actors.runtime import (
     Engine,
     ErrorRecovery,

@@ -17,8 +17,8 @@ import pytest
 from holon_actors import flow
 from holon_actors.flows import current_context
 from holon_actors.runtime import time_remaining
-from holon_actors.runtime.trace_context import TraceContext, current_trace
 from holon_actors.serving import Answer, Call, Code
+from holon_actors.trace_context import TraceContext, current_trace
 from tests.support.waiting import until
 
 __all__ = ["FLOWS", "Conformance", "FlowConformance", "Serving", "WayIn", "began"]

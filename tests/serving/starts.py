@@ -48,7 +48,7 @@ class Starts:
             await asyncio.wait([starting])
             assert starting.cancelled()
             assert not server.ready
-            assert server._engine._state in ("new", "closed")
+            assert server._engine.state in ("new", "closed")
             await until(lambda: listening() <= before)
 
     async def test_a_stop_during_the_start_leaves_nothing_running(self) -> None:
@@ -60,7 +60,7 @@ class Starts:
             was_over = starting.done()
             await asyncio.gather(server.stop(), server.stop(), starting)
             assert not server.ready
-            assert server._engine._state == "closed"
+            assert server._engine.state == "closed"
             await until(lambda: listening() <= before)
             if was_over:
                 return
@@ -80,19 +80,19 @@ class Starts:
         engine._start = start_slowly  # type: ignore[method-assign]
         starts = [asyncio.ensure_future(each.start()) for each in (first, second)]
         try:
-            await until(lambda: engine._state == "starting")
+            await until(lambda: engine.state == "starting")
             await turns(100)
             assert not second.ready
             if gives_up:
                 starts[0].cancel()
             goes_on.set()
             await starts[1]
-            assert engine._state == "running"
+            assert engine.state == "running"
         finally:
             goes_on.set()
             await asyncio.wait(starts)
             await asyncio.gather(second.stop(), first.stop())
-        assert engine._state == "closed"
+        assert engine.state == "closed"
 
     async def test_a_server_that_has_ended_does_not_start_again(self) -> None:
         server = self.kind(flows=[len])

@@ -13,7 +13,7 @@ import pytest
 from holon_actors import Engine, flow
 from holon_actors.flows import Isolation
 from holon_actors.serving import Call, Catalog, Code, FlowServer
-from holon_actors.serving.expired_calls import DropLimit
+from holon_actors.serving.server import DropLimit
 from tests.runtime.sample_flows import time_left
 from tests.support.waiting import until
 

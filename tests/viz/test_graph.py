@@ -15,7 +15,7 @@ from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import flow
 from holon_actors.viz import GraphvizFailed, GraphvizMissing, visualize
-from holon_actors.viz.svg import to_svg
+from holon_actors.viz.graph import to_svg
 
 needs_dot = pytest.mark.skipif(
     shutil.which("dot") is None and not os.environ.get("HOLON_REQUIRE_SERVICES"),

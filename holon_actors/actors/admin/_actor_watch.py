@@ -10,11 +10,11 @@ import asyncio
 import os
 from collections.abc import Iterator
 from dataclasses import asdict
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._actor_list import walk
 from holon_actors.actors.admin._detail import class_name_of
-from holon_actors.actors.admin._process_usage import process_usage
 from holon_actors.actors.admin.change_table import ChangeTable
 from holon_actors.actors.admin.watch_messages import ActorChanges, GetActorChanges
 from holon_actors.actors.kernel._cell import Cell
@@ -30,6 +30,8 @@ __all__ = ["ActorWatch"]
 _SLICE = 500
 _ROWS_MAX = 20_000
 _IDLE_S = 90.0  # longer than the longest pause of a dashboard
+
+_STATM = Path("/proc/self/statm")
 
 
 class ActorWatch:
@@ -196,3 +198,19 @@ def _put(table: ChangeTable, cell: Cell) -> None:
 def _fixed(table: ChangeTable, cell: Cell) -> tuple[int, str, str]:
     parent = cell._parent
     return 0 if parent is None else table.number_of(parent._uid), cell.name, class_name_of(cell)
+
+
+def process_usage() -> dict[str, float]:
+    """Return the processor time in seconds, of all threads together, and the resident memory."""
+    times = os.times()
+    return {"cpu_s": times.user + times.system, "memory_bytes": _resident_bytes()}
+
+
+def _resident_bytes() -> int:
+    try:
+        return int(_STATM.read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    except OSError:  # it is not Linux
+        import psutil  # noqa: PLC0415  # slow to import
+
+        resident: int = psutil.Process().memory_info().rss
+        return resident

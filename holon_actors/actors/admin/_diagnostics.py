@@ -13,7 +13,7 @@ from dataclasses import asdict
 from importlib.metadata import PackageNotFoundError, version
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.cgroups import available_cores
+from holon_actors.util.cgroups import available_cores
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation

@@ -6,7 +6,9 @@ The requests are handled on the event loop or, while the loop is blocked, on ano
 from __future__ import annotations
 
 import asyncio
+import linecache
 import os
+import re
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -16,7 +18,7 @@ from holon_actors.actors.admin import _diagnostics, _stacks
 from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of, walk
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.admin._history import EventHistory
-from holon_actors.actors.admin._process_stack import stack_from
+from holon_actors.actors.admin._stacks import is_call_of_user_code
 from holon_actors.actors.admin.messages import (
     ActorPage,
     ActorRow,
@@ -29,6 +31,8 @@ from holon_actors.actors.admin.messages import (
     ListActors,
     LoopBlocked,
     Refused,
+    Stack,
+    StackFrame,
     Stacks,
 )
 from holon_actors.actors.kernel._cell import Cell
@@ -44,6 +48,10 @@ _SLICE = 2_000
 _ROWS_SLICE = 500
 _ROWS_MAX = 20_000
 _TASKS_MAX = 500
+
+_FRAME = re.compile(r'  File "(?P<file>.*)", line (?P<line>\d+) in (?P<function>.+)')
+_CODE_MAX = 200
+_WAITING = ("select", "_run_once", "run_forever")  # the innermost calls of an idle event loop
 
 
 class QueryHandler:
@@ -179,3 +187,26 @@ def _finished(picker: Picker, cells: Iterator[Cell]) -> Picker:
     for cell in cells:
         picker.offer(cell)
     return picker
+
+
+def stack_from(text: str, pid: int) -> Stack:
+    """Return the stack of the main thread, which runs the handlers.
+
+    The dump has the main thread last, and the innermost call of each thread first.
+    """
+    blocks = text.strip().split("\n\n")
+    lines = blocks[-1].splitlines()
+    calls = [found.groups() for found in map(_FRAME.fullmatch, reversed(lines)) if found]
+    if not calls:
+        return Stack("process", [], f"process {pid}, which does not answer")
+    if calls[-1][2] in _WAITING:
+        return Stack("process", [], f"something, in the event loop of process {pid}")
+    for index in range(len(calls) - 1, -1, -1):
+        if is_call_of_user_code(calls[index][0], calls[index][2]) and calls[index + 1 :]:
+            return Stack("process", [_frame(*call) for call in calls[index + 1 :]])
+    return Stack("process", [_frame(*call) for call in calls])
+
+
+def _frame(file: str, line: str, function: str) -> StackFrame:
+    code = linecache.getline(file, int(line)).strip()[:_CODE_MAX]
+    return StackFrame(file=file, line=int(line), function=function, code=code)

@@ -13,10 +13,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holon_actors.actors.cluster.agent import PATH, Agent, ClusterMessage
 from holon_actors.actors.cluster.effects import MembershipEffects
 from holon_actors.actors.cluster.errors import ClusterUnreachable, InvalidGossip, UnknownMember
 from holon_actors.actors.cluster.events import event_of
@@ -26,7 +25,9 @@ from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 from holon_actors.actors.cluster.wire import pack, unpack
 from holon_actors.actors.errors import NodeUnreachable
+from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.message import DeadLetterSuppression, message
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.errors import ConfigError
@@ -40,6 +41,8 @@ T = TypeVar("T")
 
 # The longest wait of a joining node for its vote, in heartbeats after it has become a member.
 _VOTE_WAIT_BEATS = 3
+
+PATH = "/system/cluster"
 
 
 class Cluster:
@@ -269,8 +272,8 @@ class Cluster:
             self._apply(self._core.tick(self._system.clock()))
 
     def _apply(self, effects: MembershipEffects) -> None:
-        for address, message in effects.send:
-            self._send(address, message)
+        for address, body in effects.send:
+            self._send(address, body)
         for change in effects.changes:
             if change.kind == "down":
                 self._close_link(change.record.address)
@@ -317,3 +320,23 @@ class Cluster:
     def _close_link(self, address: str) -> None:
         """Close the link to a member that is down, so that watchers of its actors learn it now."""
         self._system._remote.hang_up(address, "its node is down")
+
+
+@message(name="holon.cluster")
+class ClusterMessage(DeadLetterSuppression):
+    """A packed membership message. Such messages are also sent to nodes that may be dead."""
+
+    body: list[Any]
+
+
+class Agent(Actor):
+    """The actor `/system/cluster`: passes the body and the sender of each membership message to
+    `take`. It keeps no state, so a restart loses nothing.
+    """
+
+    def __init__(self, take: Callable[[object, ActorRef[Any]], None]) -> None:
+        self._take = take
+
+    def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        if isinstance(message, ClusterMessage) and sender is not None:
+            self._take(message.body, sender)

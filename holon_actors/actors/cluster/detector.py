@@ -10,12 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from holon_actors.actors.cluster.local_health import LocalHealth
 from holon_actors.actors.cluster.messages import Ack, Message, Nack, Ping, PingRequest
 from holon_actors.actors.cluster.probing import PendingProbe, Probes, Relay, RoundRobin
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.view import View
-from holon_actors.random_source import RandomSource
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["Detector"]
 
@@ -178,3 +177,28 @@ class Detector:
         probe = self._pending.probes.get(nack.number)
         if probe is not None and source in (probe.helpers or ()):
             probe.nacks = min(probe.nacks + 1, len(probe.helpers or ()))
+
+
+class LocalHealth:
+    """The local health multiplier of Lifeguard (section IV-A): from 0 (healthy) to `score_max`.
+
+    A node that is overloaded, paused or cut off sees other nodes fail although the fault is local.
+    The more signs of a local fault it has, the more slowly it probes and the longer it waits.
+    """
+
+    def __init__(self, score_max: int) -> None:
+        self._score_max = score_max
+        self.score = 0
+
+    @property
+    def multiplier(self) -> int:
+        """The factor for probe intervals and time-outs: 1 when healthy."""
+        return 1 + self.score
+
+    def blame(self, points: int = 1) -> None:
+        """Count a failure that this node may have caused itself."""
+        self.score = min(self._score_max, self.score + points)
+
+    def praise(self) -> None:
+        """Count a probe that was answered in time."""
+        self.score = max(0, self.score - 1)

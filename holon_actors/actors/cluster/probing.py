@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from holon_actors.random_source import RandomSource
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["PendingProbe", "Probes", "Relay", "RoundRobin"]
 

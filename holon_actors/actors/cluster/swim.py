@@ -36,7 +36,7 @@ from holon_actors.actors.cluster.record import MemberRecord
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.suspicion_poll import SuspicionPoll
 from holon_actors.actors.cluster.view import NEVER, View
-from holon_actors.random_source import RandomSource
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["Swim"]
 

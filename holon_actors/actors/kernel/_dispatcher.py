@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel._meter import HandlerTimes
     from holon_actors.actors.kernel._watchdog import Watchdog
-    from holon_actors.tracer import Tracer
+    from holon_actors.telemetry.tracer import Tracer
 
 __all__ = ["RUN_NOW", "TURN_S", "Dispatcher"]
 

@@ -14,7 +14,7 @@ from holon_actors.actors.kernel._gate import BATCH
 from holon_actors.actors.kernel._meter import HandlerTimes, MeteredDispatcher
 from holon_actors.actors.kernel._traced import TracedCell
 from holon_actors.actors.kernel.envelopes import Envelope
-from holon_actors.tracer import Tracer
+from holon_actors.telemetry.tracer import Tracer
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell

@@ -36,8 +36,8 @@ from holon_actors.actors.kernel.ref import ActorRef
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
-    from holon_actors.metric_values import Source
-    from holon_actors.tracer import Tracer
+    from holon_actors.telemetry.metric_values import Source
+    from holon_actors.telemetry.tracer import Tracer
 
 __all__ = ["SystemBase"]
 
@@ -217,6 +217,19 @@ class SystemBase:
             self._log.forget(cell)
         if cell._parent is not None:
             self._live -= 1
+
+    def add_metrics(self, source: Source) -> None:
+        """Call `source` at each scrape, to add the metrics of a component of the system."""
+        self._metric_sources[source] = None
+
+    def remove_metrics(self, source: Source) -> None:
+        """Stop calling a source that `add_metrics` was given. An unknown one is ignored."""
+        self._metric_sources.pop(source, None)
+
+    @property
+    def metric_sources(self) -> tuple[Source, ...]:
+        """The sources that were added and not removed, in order."""
+        return tuple(self._metric_sources)
 
     def dead_letter(
         self, message: Any, sender: ActorRef[Any] | None, recipient: ActorRef[Any], reason: str

@@ -23,8 +23,8 @@ from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import reject_late
 from holon_actors.actors.kernel.envelopes import Envelope, is_marker, opened
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace
-from holon_actors.tracer import Tracer
 
 __all__ = ["TracedCell", "handle", "record_message"]
 

@@ -7,8 +7,8 @@ from typing import Any
 from holon_actors.actors.kernel._threads import ThreadCell, _ThreadWork
 from holon_actors.actors.kernel._traced import TracedCell, record_message
 from holon_actors.actors.kernel.envelopes import is_marker, opened
+from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
-from holon_actors.tracer import Tracer, current_tracer
 
 __all__ = ["TracedThreadCell"]
 

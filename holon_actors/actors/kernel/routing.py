@@ -10,7 +10,7 @@ from hashlib import blake2b
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
 from holon_actors.errors import ConfigError
-from holon_actors.random_source import RandomSource
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["HashRing", "Routing", "make_router"]
 

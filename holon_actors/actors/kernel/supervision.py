@@ -10,13 +10,13 @@ them fail. The group strategies count for all children together.
 from __future__ import annotations
 
 import enum
-import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
 from holon_actors.errors import ConfigError
-from holon_actors.random_source import UniformSource
+from holon_actors.util.backoff import backoff_s
+from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -69,10 +69,7 @@ class Backoff:
 
     def delay_s(self, restart: int, rng: UniformSource) -> float:
         """Return the seconds to wait before restart number `restart`, counted from 1."""
-        try:
-            delay_s = min(self.initial * math.pow(self.factor, restart - 1), self.max)
-        except OverflowError:
-            delay_s = self.max
+        delay_s = backoff_s(restart, self.initial, self.max, factor=self.factor)
         return delay_s * (1 - self.jitter * rng.random())
 
 

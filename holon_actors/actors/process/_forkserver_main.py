@@ -28,7 +28,7 @@ from typing import Final, NoReturn
 
 from holon_actors.actors.process import forkserver_process
 from holon_actors.actors.process.forkserver_process import CONNECT
-from holon_actors.processes import end_with_parent, flush_output
+from holon_actors.interprocess.processes import end_with_parent, flush_output
 
 __all__ = ["BEGUN", "DUMP", "END", "EXITED", "RECORD", "START", "UNSTARTED", "main"]
 

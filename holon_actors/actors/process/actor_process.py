@@ -11,6 +11,7 @@ import pickle
 import signal
 import socket
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import Buffer
@@ -24,12 +25,11 @@ from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.error_codec import packed_error, unpacked_error
 from holon_actors.actors.process.errors import ProcessDied, ProcessStartError
 from holon_actors.actors.process.forkserver import ForkServer
-from holon_actors.actors.process.oom_kills import OomKills
 from holon_actors.actors.process.pipe import Pipe
 from holon_actors.actors.process.rpc import RpcConnection
 from holon_actors.actors.process.start_settings import packed_settings
 from holon_actors.actors.process.system_calls import SystemCalls
-from holon_actors.log_records import LevelWatch
+from holon_actors.interprocess.log_records import LevelWatch
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
@@ -43,6 +43,8 @@ _CANCEL_S = 0.5
 _TERM_S = 0.5
 # From GONE to the end of the process.
 _EXIT_S = 2.0
+
+_COUNTERS = Path("/proc/vmstat")
 
 
 class ActorProcess:
@@ -373,3 +375,32 @@ class ActorProcess:
             self.rpc.watches.handlers[_protocol.UNWATCH](item, buffers)
         else:
             self.rpc.ref_of(item[2])._remove_watcher(self._cell)
+
+
+class OomKills:
+    """A counter of the processes on this machine that the kernel has killed for want of memory,
+    since the creation of this object.
+    """
+
+    __slots__ = ("_before", "_counters")
+
+    def __init__(self, counters: Path = _COUNTERS) -> None:
+        self._counters = counters
+        self._before = self._count()
+
+    def happened(self) -> bool:
+        """Return True if a process was killed for want of memory. False if the kernel does not
+        report it; Linux does.
+        """
+        now = self._count()
+        return self._before is not None and now is not None and now > self._before
+
+    def _count(self) -> int | None:
+        try:
+            for line in self._counters.read_text().splitlines():
+                name, _, value = line.partition(" ")
+                if name == "oom_kill":
+                    return int(value)
+        except (OSError, ValueError):
+            pass  # another operating system, or no permission
+        return None

@@ -17,8 +17,8 @@ from types import FunctionType
 from typing import Any
 
 from holon_actors.actors.process.errors import UnpicklableActor
-from holon_actors.context_parts import code_dumps, code_pickler
-from holon_actors.module_places import with_places
+from holon_actors.interprocess.context_parts import code_dumps, code_pickler
+from holon_actors.interprocess.module_places import with_places
 
 __all__ = ["packed_arguments", "unpacked_arguments"]
 

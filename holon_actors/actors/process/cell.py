@@ -23,7 +23,7 @@ from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process.process_ref import ProcessRef
 from holon_actors.actors.process.proxy import ProcessProxy
 from holon_actors.actors.process.spawn_spec import SpawnSpec, packed_spec
-from holon_actors.context_parts import packed_variables
+from holon_actors.interprocess.context_parts import packed_variables
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor

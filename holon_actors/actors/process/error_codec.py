@@ -10,7 +10,7 @@ import pickle
 import traceback
 
 from holon_actors.actors.errors import RemoteError
-from holon_actors.error_parts import error_text, pack_error, type_name, unpack_error
+from holon_actors.interprocess.error_parts import error_text, pack_error, type_name, unpack_error
 
 __all__ = ["packed_error", "unpacked_error"]
 

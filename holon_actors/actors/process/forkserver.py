@@ -25,7 +25,7 @@ from holon_actors.actors.process._forkserver_main import (
 )
 from holon_actors.actors.process.forkserver_process import connect, disconnect
 from holon_actors.actors.process.stack_dumps import StackDumps
-from holon_actors.log_records import LogReceiver
+from holon_actors.interprocess.log_records import LogReceiver
 
 __all__ = ["ForkServer", "ProcessOwner"]
 

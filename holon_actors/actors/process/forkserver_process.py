@@ -23,7 +23,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from holon_actors.processes import import_path
+from holon_actors.interprocess.processes import import_path
 
 __all__ = [
     "CONNECT",

@@ -1,4 +1,4 @@
-"""Messages over a socket pair, on an event loop. `holon_actors.processes` defines their format.
+"""Messages over a socket pair, on an event loop. `interprocess.processes` defines their format.
 
 A message is a head and buffers. There are no heartbeats: the stream ends when a process does, and a
 handler may block its process for an hour.
@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 
 from holon_transports import Buffer
 
-from holon_actors.processes import FrameReader, framed
+from holon_actors.interprocess.processes import FrameReader, framed
 
 __all__ = ["Pipe"]
 

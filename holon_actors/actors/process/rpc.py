@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.process.pipe import Pipe
     from holon_actors.actors.system import ActorSystem
-    from holon_actors.log_records import LogSender
+    from holon_actors.interprocess.log_records import LogSender
 
 __all__ = ["PendingReply", "RpcConnection"]
 

@@ -21,8 +21,8 @@ from holon_transports.codec.registry import REGISTRY
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process.errors import UnpicklableActor
-from holon_actors.context_parts import code_dumps
-from holon_actors.module_places import PLACES, with_places
+from holon_actors.interprocess.context_parts import code_dumps
+from holon_actors.interprocess.module_places import PLACES, with_places
 
 __all__ = ["SpawnSpec", "packed_spec", "unpacked_spec"]
 

@@ -7,11 +7,11 @@ import pickle
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holon_actors.processes import import_path
+from holon_actors.interprocess.processes import import_path
 
 if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell
-    from holon_actors.log_records import Levels
+    from holon_actors.interprocess.log_records import Levels
 
 __all__ = ["packed_settings"]
 

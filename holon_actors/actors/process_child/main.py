@@ -12,6 +12,7 @@ import os
 import pickle
 import socket
 import sys
+import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
@@ -39,7 +40,6 @@ from holon_actors.actors.process.pipe import Pipe
 from holon_actors.actors.process.rpc import RpcConnection, text_of, text_or_none
 from holon_actors.actors.process.spawn_spec import unpacked_spec
 from holon_actors.actors.process_child.parent_calls import ParentCalls
-from holon_actors.actors.process_child.surroundings import adopt
 from holon_actors.actors.process_child.system import (
     ChildCell,
     ChildPlatform,
@@ -47,8 +47,8 @@ from holon_actors.actors.process_child.system import (
     ParentRef,
     Upstream,
 )
-from holon_actors.context_parts import set_variables
-from holon_actors.log_records import LogSender
+from holon_actors.interprocess.context_parts import set_variables
+from holon_actors.interprocess.log_records import LogSender
 
 __all__ = ["run"]
 
@@ -394,3 +394,22 @@ class _ActorRunner:
             self.rpc.send_item(header, message)
         except CodecError:
             self.rpc.send_item(header, repr(message)[:_REPR_CHARS])
+
+
+def adopt(settings: dict[str, Any]) -> None:
+    """Adopt import path, environment and folder of the system's process. Those of the fork server
+    are from its start.
+    """
+    sys.path[:] = settings["path"]
+    if settings["environ"] != os.environ:
+        os.environ.clear()
+        os.environ.update(settings["environ"])
+        if hasattr(time, "tzset"):
+            time.tzset()  # Python has read the time zone from the old environment
+    if settings["folder"] is not None:
+        try:
+            os.chdir(settings["folder"])
+        except OSError:
+            # The folder was removed or is not accessible; this process stays in that of the fork
+            # server.
+            pass

@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 import click
 
 from holon_actors.cli.attach.targets import Words, find_target
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.reporting import note, printable
+from holon_actors.cli.output.reporting import note, printable
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["confirmed", "yes_option"]
 

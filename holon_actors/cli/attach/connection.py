@@ -21,7 +21,7 @@ from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url
 from holon_actors.cli.attach.errors import Declined, NodeNotAnswering, NodeNotReached
 from holon_actors.cli.attach.targets import AttachTarget, find_target
 from holon_actors.cli.errors import InputRejected
-from holon_actors.cli.reporting import note
+from holon_actors.cli.output.reporting import note
 from holon_actors.errors import ConfigError, HolonError
 
 __all__ = ["Access", "Attached", "attached", "client_name", "linked", "security_of"]

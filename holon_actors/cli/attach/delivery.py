@@ -14,9 +14,9 @@ from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Words, split_words
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format, format_of, parse_text, text_of
-from holon_actors.cli.inputs import read_bytes
-from holon_actors.cli.params import input_format_option, max_input_option
-from holon_actors.cli.reporting import note
+from holon_actors.cli.input.documents import read_bytes
+from holon_actors.cli.options.params import input_format_option, max_input_option
+from holon_actors.cli.output.reporting import note
 from holon_actors.typed_values.json_values import exact_json
 
 __all__ = ["Message", "deliver", "message_options", "read_message"]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from holon_actors.cli.params import DURATION, debug_option, json_option
+from holon_actors.cli.options.params import DURATION, debug_option, json_option
 
 if TYPE_CHECKING:
     from holon_actors.cli.attach.connection import Access

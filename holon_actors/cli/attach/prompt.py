@@ -18,9 +18,9 @@ import click
 
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.reporting import report
+from holon_actors.cli.input.prompt_lines import typed_lines
+from holon_actors.cli.output.reporting import report
 from holon_actors.cli.settings import Settings
-from holon_actors.cli.typed_lines import typed_lines
 
 __all__ = ["LEAVE", "VERBS", "Prompt", "run_verb", "split_line"]
 

@@ -16,10 +16,10 @@ from holon_actors.cli.attach.pause_commands import PAUSE_VERBS
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, event_text
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.reporting import note
-from holon_actors.cli.rows import rows_of
-from holon_actors.cli.table import table_text
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.rows import rows_of
+from holon_actors.cli.output.table import table_text
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["PROMPT_VERBS"]
 

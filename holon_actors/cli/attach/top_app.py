@@ -14,7 +14,7 @@ from textual.widgets import DataTable, Footer, Static
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, ActorRow, Inspect, ListActors
 from holon_actors.cli.attach.views import actors_text, detail_text, row_cells
-from holon_actors.cli.reporting import visible
+from holon_actors.cli.output.reporting import visible
 from holon_actors.errors import HolonError
 
 __all__ = ["TopApp"]

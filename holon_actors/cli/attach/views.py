@@ -14,7 +14,7 @@ from holon_actors.actors.admin import (
     SystemEvent,
     TraceRecord,
 )
-from holon_actors.cli.reporting import printable, visible
+from holon_actors.cli.output.reporting import printable, visible
 
 __all__ = [
     "actors_text",

@@ -8,7 +8,7 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import deliver, message_options, read_message
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.formats import Format
-from holon_actors.cli.output import render, terminal_width
+from holon_actors.cli.output.writing import render, terminal_width
 
 __all__ = ["command"]
 

@@ -14,10 +14,10 @@ from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import AttachTarget, Words, find_target, split_words
 from holon_actors.cli.attach.views import actors_text, age_text
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.reporting import note, printable
+from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -8,13 +8,13 @@ import click
 
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.logs import readable_logs
 from holon_actors.cli.measurements import WORKS, Measurement, measure
-from holon_actors.cli.params import debug_option, json_option, timeout_option
-from holon_actors.cli.progress import progress_bar
-from holon_actors.cli.reporting import note
-from holon_actors.cli.table import table_text
+from holon_actors.cli.options.params import debug_option, json_option, timeout_option
+from holon_actors.cli.output.logs import readable_logs
+from holon_actors.cli.output.progress import progress_bar
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.table import table_text
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -7,15 +7,15 @@ from typing import Any, Literal
 
 import click
 
-from holon_actors.cli.arguments import data_of
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format
+from holon_actors.cli.input.arguments import data_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.mesh_client import call_flow, stream_flow
-from holon_actors.cli.output import render, terminal_width
-from holon_actors.cli.params import input_format_option, max_input_option
+from holon_actors.cli.options.params import input_format_option, max_input_option
+from holon_actors.cli.output.writing import render, terminal_width
 from holon_actors.mesh.messages import CallFlow
 from holon_actors.serving import StreamNeeded
 from holon_actors.typed_values.json_values import exact_json, is_exact, without_marks

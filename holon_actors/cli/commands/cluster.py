@@ -8,14 +8,14 @@ from typing import Any, TypeVar
 
 import click
 
-from holon_actors.cli.command_group import CommandGroup
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.loading import load_all
-from holon_actors.cli.local_cluster import LocalCluster
-from holon_actors.cli.params import DURATION, debug_option, json_option
-from holon_actors.cli.reporting import note
-from holon_actors.cli.table import table_text
+from holon_actors.cli.input.loading import load_all
+from holon_actors.cli.options.command_group import CommandGroup
+from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.table import table_text
+from holon_actors.cli.servers.local_cluster import LocalCluster
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

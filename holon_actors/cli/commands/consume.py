@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holon_actors.cli.broker_options import kafka_settings, place_of, place_options
-from holon_actors.cli.configuration import option
-from holon_actors.cli.params import DURATION
-from holon_actors.cli.served_flows import flow_to_call
-from holon_actors.cli.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.options.brokers import kafka_settings, place_of, place_options
+from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.servers.served_flows import flow_to_call
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.settings import FormatName

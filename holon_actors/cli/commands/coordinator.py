@@ -7,10 +7,10 @@ from typing import Any, get_args
 
 import click
 
-from holon_actors.cli.cluster_options import addresses_of, naming_key_options, peer_options
-from holon_actors.cli.configuration import option
-from holon_actors.cli.mesh_options import curve_of
-from holon_actors.cli.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.options.cluster import addresses_of, naming_key_options, peer_options
+from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.mesh import curve_of
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
 

@@ -11,9 +11,9 @@ import click
 
 from holon_actors.cli.attach.options import access_of, reach_options, words_argument
 from holon_actors.cli.attach.targets import no_more, split_words
-from holon_actors.cli.configuration import option
-from holon_actors.cli.reporting import printable
-from holon_actors.cli.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.options.configuration import option
+from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 
 if TYPE_CHECKING:
     from holon_actors.viz.dashboard import Dashboard

@@ -10,9 +10,9 @@ from holon_actors.cli.debugging.prompt import DebugPrompt
 from holon_actors.cli.debugging.recorded import RecordedFlow
 from holon_actors.cli.errors import InputMissing
 from holon_actors.cli.formats import Format
-from holon_actors.cli.loading import load_one
-from holon_actors.cli.logs import readable_logs
-from holon_actors.cli.params import (
+from holon_actors.cli.input.loading import load_one
+from holon_actors.cli.input.run_input import input_of
+from holon_actors.cli.options.params import (
     debug_option,
     flow_argument,
     input_format_option,
@@ -21,7 +21,7 @@ from holon_actors.cli.params import (
     max_input_option,
     timeout_option,
 )
-from holon_actors.cli.run_input import input_of
+from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.settings import Settings
 from holon_actors.viz import Recording
 

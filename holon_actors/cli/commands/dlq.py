@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holon_actors.cli.broker_options import Place, kafka_settings, place_of, place_options
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.output import terminal_width
-from holon_actors.cli.params import DURATION, debug_option, json_option
-from holon_actors.cli.reporting import shortened, visible
-from holon_actors.cli.table import table_text
+from holon_actors.cli.options.brokers import Place, kafka_settings, place_of, place_options
+from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.output.reporting import shortened, visible
+from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import terminal_width
+from holon_actors.typed_values.to_json import dump_json
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.letters import DeadLetter, DeadLetters

@@ -8,10 +8,10 @@ import click
 
 from holon_actors.cli.checks import Finding, run_checks
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.output import data_only_stdout
-from holon_actors.cli.params import debug_option, json_option
-from holon_actors.cli.reporting import printable
+from holon_actors.cli.options.params import debug_option, json_option
+from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.writing import data_only_stdout
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

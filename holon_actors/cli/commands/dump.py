@@ -15,9 +15,9 @@ from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import split_words
 from holon_actors.cli.errors import OutputRejected
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.output import check_writable, write_file
-from holon_actors.cli.reporting import note
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.writing import check_writable, write_file
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

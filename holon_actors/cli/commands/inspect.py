@@ -7,11 +7,11 @@ from typing import Any
 
 import click
 
-from holon_actors.cli.inspection import Inspection, inspect_flow
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.loading import load_all
-from holon_actors.cli.params import debug_option, flow_argument, json_option
-from holon_actors.cli.reporting import printable
+from holon_actors.cli.input.loading import load_all
+from holon_actors.cli.options.params import debug_option, flow_argument, json_option
+from holon_actors.cli.output.inspection import Inspection, inspect_flow
+from holon_actors.cli.output.reporting import printable
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -9,16 +9,16 @@ import click
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.cluster_client import cluster_at, failure_of
-from holon_actors.cli.cluster_options import on_option
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.job_views import details_text, job_rows, log_text, trace_text
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.output import render, terminal_width
-from holon_actors.cli.progress import ProgressBar, progress_bar
-from holon_actors.cli.table import table_text
+from holon_actors.cli.options.cluster import on_option
+from holon_actors.cli.output.job_views import details_text, job_rows, log_text, trace_text
+from holon_actors.cli.output.progress import ProgressBar, progress_bar
+from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import render, terminal_width
 from holon_actors.distributed import Job, JobDetails, JobError
-from holon_actors.distributed.client.verbs import JobVerbs
+from holon_actors.distributed.client.api import JobApi
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -67,7 +67,7 @@ def command(words: tuple[str, ...], where: str, limit: int, access: Access, as_j
         click.echo(text)
 
 
-async def _list(cluster: JobVerbs, limit: int, as_json: bool) -> str:
+async def _list(cluster: JobApi, limit: int, as_json: bool) -> str:
     jobs = await cluster.jobs(limit)
     if as_json:
         return dump_json(jobs)
@@ -84,7 +84,7 @@ def _shown(verb: str, details: JobDetails, as_json: bool) -> str:
             return dump_json(details) if as_json else details_text(details)
 
 
-async def _result(cluster: JobVerbs, job_id: str, as_json: bool) -> str:
+async def _result(cluster: JobApi, job_id: str, as_json: bool) -> str:
     info = (await cluster.describe(job_id)).info
     job = cluster.job(job_id)
     with progress_bar(info.flow) as bar:
@@ -105,7 +105,7 @@ async def _watch(job: Job, bar: ProgressBar) -> None:
         await asyncio.sleep(BAR_S)
 
 
-async def _cancel(cluster: JobVerbs, job_id: str, as_json: bool) -> str:
+async def _cancel(cluster: JobApi, job_id: str, as_json: bool) -> str:
     found = await cluster.cancel(job_id)
     if found.status != "cancelled":
         raise JobError(f"job {job_id!r} has ended before: {found.status}")

@@ -8,9 +8,9 @@ import socket
 import click
 from holon_transports.keys import KeyPairFiles, write_key_pair
 
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.params import debug_option, json_option
-from holon_actors.cli.reporting import note
+from holon_actors.cli.options.params import debug_option, json_option
+from holon_actors.cli.output.reporting import note
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -12,9 +12,9 @@ from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.reporting import note, visible
-from holon_actors.cli.table import table_text
+from holon_actors.cli.output.reporting import note, visible
+from holon_actors.cli.output.table import table_text
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -14,12 +14,12 @@ from rich.text import Text
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.jsonable import dump_json
 from holon_actors.cli.mesh_client import describe
-from holon_actors.cli.output import terminal_width
-from holon_actors.cli.params import DURATION
-from holon_actors.cli.table import table_text
+from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import terminal_width
 from holon_actors.errors import HolonError
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

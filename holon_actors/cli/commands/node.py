@@ -12,11 +12,11 @@ import click
 from holon_transports import EndpointRefused
 
 from holon_actors.actors import InvalidAddress
-from holon_actors.cli.configuration import strongest
-from holon_actors.cli.kept_answers import store_of
-from holon_actors.cli.mesh_options import curve_of, discovery_of, node_options
-from holon_actors.cli.served_flows import flows_to_serve
-from holon_actors.cli.serving import SERVING, ServingOptions, serve, serving_options
+from holon_actors.cli.options.configuration import strongest
+from holon_actors.cli.options.idempotency_store import store_of
+from holon_actors.cli.options.mesh import curve_of, discovery_of, node_options
+from holon_actors.cli.servers.served_flows import flows_to_serve
+from holon_actors.cli.servers.serving import SERVING, ServingOptions, serve, serving_options
 from holon_actors.flows import Flow
 from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine

@@ -12,10 +12,10 @@ from holon_actors.cli.attach.options import access_options, sort_option, words_a
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, blocked_text, detail_text, row_cells, stack_text
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.output import terminal_width
-from holon_actors.cli.reporting import note, visible
-from holon_actors.cli.table import table_text
+from holon_actors.cli.output.reporting import note, visible
+from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import terminal_width
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -10,7 +10,6 @@ import click
 from holon_actors.actors.remote.endpoints import absolute_url
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options, words_argument
-from holon_actors.cli.command_group import CommandGroup
 from holon_actors.cli.commands.raft_member import MemberAddress, run_at_leader, run_on_member
 from holon_actors.cli.commands.raft_views import (
     log_rows,
@@ -19,11 +18,11 @@ from holon_actors.cli.commands.raft_views import (
     without_type,
 )
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.output import terminal_width
-from holon_actors.cli.params import debug_option, json_option
-from holon_actors.cli.reporting import note
-from holon_actors.cli.table import table_text
+from holon_actors.cli.options.command_group import CommandGroup
+from holon_actors.cli.options.params import debug_option, json_option
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import terminal_width
 from holon_actors.distributed.consensus.disaster_recovery import force_new_group
 from holon_actors.distributed.consensus.wire.requests import (
     ChangeMembers,
@@ -32,6 +31,7 @@ from holon_actors.distributed.consensus.wire.requests import (
     ReadLog,
     TakeSnapshot,
 )
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

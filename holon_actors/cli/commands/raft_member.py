@@ -23,7 +23,7 @@ from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import AttachTarget, split_words
 from holon_actors.cli.attach.targets import Words as Given
 from holon_actors.cli.exits import ExitCode, exit_code_of
-from holon_actors.cli.reporting import note
+from holon_actors.cli.output.reporting import note
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
 from holon_actors.distributed.consensus.client.request_sender import member_path
 from holon_actors.distributed.consensus.core.reasons import (

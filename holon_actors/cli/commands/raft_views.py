@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.cli.reporting import visible
+from holon_actors.cli.output.reporting import visible
 
 __all__ = ["log_rows", "member_rows", "status_text", "without_type"]
 

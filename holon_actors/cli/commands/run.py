@@ -6,24 +6,15 @@ from typing import Any, get_args
 
 import click
 
-from holon_actors.cli.cluster_options import JobTarget, elsewhere_options
 from holon_actors.cli.deadline import load_limit
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.execution import FinishedRun, RunOptions, make_engine, run_flow
 from holon_actors.cli.formats import Format
+from holon_actors.cli.input.loading import load_one
+from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.loading import load_one
-from holon_actors.cli.logs import readable_logs
-from holon_actors.cli.output import Format as OutputFormat
-from holon_actors.cli.output import (
-    check_writable,
-    data_only_stdout,
-    emit,
-    render,
-    terminal_width,
-)
-from holon_actors.cli.params import (
+from holon_actors.cli.options.cluster import JobTarget, elsewhere_options
+from holon_actors.cli.options.params import (
     debug_option,
     flow_argument,
     input_format_option,
@@ -33,13 +24,22 @@ from holon_actors.cli.params import (
     plan_options,
     timeout_option,
 )
-from holon_actors.cli.progress import progress_bar
-from holon_actors.cli.reporting import note
-from holon_actors.cli.run_files import RunFiles, run_files_options
-from holon_actors.cli.run_input import input_of
-from holon_actors.cli.served_flows import flow_to_call
+from holon_actors.cli.output.logs import readable_logs
+from holon_actors.cli.output.progress import progress_bar
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.run_files import RunFiles, run_files_options
+from holon_actors.cli.output.writing import Format as OutputFormat
+from holon_actors.cli.output.writing import (
+    check_writable,
+    data_only_stdout,
+    emit,
+    render,
+    terminal_width,
+)
+from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows import Flow
 from holon_actors.runtime import Span
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

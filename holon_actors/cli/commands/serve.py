@@ -17,17 +17,17 @@ from holon_actors.cli.commands.node import (
     refusals_of_node,
     serve_node,
 )
-from holon_actors.cli.configuration import option, strongest
-from holon_actors.cli.params import HOST_PORT
-from holon_actors.cli.served_flows import flows_to_serve
-from holon_actors.cli.serving import SERVING, ServingOptions, serve, serving_options
+from holon_actors.cli.options.configuration import option, strongest
+from holon_actors.cli.options.params import HOST_PORT
+from holon_actors.cli.servers.served_flows import flows_to_serve
+from holon_actors.cli.servers.serving import SERVING, ServingOptions, serve, serving_options
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
     from contextlib import AbstractAsyncContextManager
 
-    from holon_actors.cli.ways_in import WayIn, WaysIn
+    from holon_actors.cli.servers.server_group import ServerGroup, WayIn
 
 __all__ = ["command"]
 
@@ -99,7 +99,7 @@ def command(
         raise click.UsageError("--tokens is for --http and --grpc: callers of the mesh have keys")
     tls = _tls_of(tls_cert, tls_key, tls_clients)
     if reload:
-        from holon_actors.cli.reloading import serve_again  # noqa: PLC0415  # for development
+        from holon_actors.cli.servers.reloading import serve_again  # noqa: PLC0415  # for development
 
         serve_again(target)
         return
@@ -112,8 +112,8 @@ def command(
     members = options.pop("store_members")
 
     @asynccontextmanager
-    async def make() -> AsyncIterator[WaysIn]:
-        from holon_actors.cli.ways_in import WaysIn  # noqa: PLC0415  # not for --help
+    async def make() -> AsyncIterator[ServerGroup]:
+        from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # not for --help
         from holon_actors.runtime import Engine  # noqa: PLC0415  # as above
 
         most = options["max_concurrency"]
@@ -133,14 +133,14 @@ def command(
                 found["grpc"] = _grpc(grpc, tls, common)
             if mesh:
                 found["mesh"] = make_node(target, flows, engine=engine, store=store, **options)
-            async with WaysIn(engine, found) as servers:
+            async with ServerGroup(engine, found) as servers:
                 yield servers
 
     _serve_ways(make, sorted({flow.meta.name for flow in flows}), serving, as_json=as_json)
 
 
 def _serve_ways(
-    make: Callable[[], AbstractAsyncContextManager[WaysIn]],
+    make: Callable[[], AbstractAsyncContextManager[ServerGroup]],
     names: list[str],
     serving: ServingOptions,
     *,
@@ -148,7 +148,7 @@ def _serve_ways(
 ) -> None:
     """Run several servers until a signal comes."""
 
-    def announce(servers: WaysIn, health: str | None) -> None:
+    def announce(servers: ServerGroup, health: str | None) -> None:
         found = servers.addresses | ({} if health is None else {"health": health})
         if as_json:
             click.echo(json.dumps({**found, "flows": names}))

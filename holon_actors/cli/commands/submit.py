@@ -10,21 +10,21 @@ import click
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.cluster_client import cluster_at, reducer
-from holon_actors.cli.cluster_options import job_options, on_option
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.formats import Format
+from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.params import (
+from holon_actors.cli.options.cluster import job_options, on_option
+from holon_actors.cli.options.params import (
     DURATION,
     flow_argument,
     input_format_option,
     input_option,
     max_input_option,
 )
-from holon_actors.cli.run_input import input_of
-from holon_actors.cli.served_flows import flow_to_call
+from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows import Flow
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -11,7 +11,7 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import deliver, message_options, read_message
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.formats import Format
-from holon_actors.cli.jsonable import dump_json
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -6,21 +6,18 @@ from typing import Any
 
 import click
 
-from holon_actors.cli.case_entries import case_entries
-from holon_actors.cli.cases import Case, parse_cases, select
+from holon_actors.cli.cases.case import Case, case_entries, parse_cases, select
+from holon_actors.cli.cases.outcomes import Outcome, as_data, as_junit, as_lines, counts
+from holon_actors.cli.cases.suite import Suite, run_suite
 from holon_actors.cli.deadline import load_limit, time_limit
 from holon_actors.cli.errors import CaseFileError
 from holon_actors.cli.execution import RunOptions
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.formats import Format
-from holon_actors.cli.inputs import read_file
+from holon_actors.cli.input.documents import read_file
+from holon_actors.cli.input.loading import load_for
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.loading import load_for
-from holon_actors.cli.logs import readable_logs
-from holon_actors.cli.outcomes import Outcome, as_data, as_junit, as_lines, counts
-from holon_actors.cli.output import check_writable, data_only_stdout, write_file
-from holon_actors.cli.params import (
+from holon_actors.cli.options.params import (
     DURATION,
     debug_option,
     flow_argument,
@@ -30,9 +27,11 @@ from holon_actors.cli.params import (
     plan_options,
     timeout_option,
 )
-from holon_actors.cli.progress import progress_bar
-from holon_actors.cli.reporting import note
-from holon_actors.cli.suite import Suite, run_suite
+from holon_actors.cli.output.logs import readable_logs
+from holon_actors.cli.output.progress import progress_bar
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.writing import check_writable, data_only_stdout, write_file
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -22,10 +22,10 @@ from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import actors_text, as_data, record_text
 from holon_actors.cli.deadline import time_limit
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.params import DURATION
-from holon_actors.cli.reporting import note
+from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.output.reporting import note
 from holon_actors.errors import HolonError
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 

@@ -9,9 +9,9 @@ import click
 
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_of, node_options
-from holon_actors.cli.loading import load_one
-from holon_actors.cli.output import check_writable, emit
-from holon_actors.cli.params import flow_argument, input_option
+from holon_actors.cli.input.loading import load_one
+from holon_actors.cli.options.params import flow_argument, input_option
+from holon_actors.cli.output.writing import check_writable, emit
 from holon_actors.viz.graph import Format, render, visualize
 
 __all__ = ["command"]
@@ -65,7 +65,7 @@ def command(
     if part is None:
         emit(_flow(target, sources, chosen, timeout, as_json), output)
         return
-    from holon_actors.cli import system_pictures  # noqa: PLC0415  # loads the mesh and Raft
+    from holon_actors.cli.output import system_diagrams as system_pictures  # noqa: PLC0415  # loads the mesh and Raft
 
     parts: dict[str, Callable[[Words, Access], tuple[Any, Any]]] = {
         "actors": system_pictures.actors,

@@ -7,11 +7,11 @@ from typing import Any
 
 import click
 
-from holon_actors.cli.cluster_options import addresses_of, naming_key_options, peer_options
-from holon_actors.cli.configuration import option
-from holon_actors.cli.mesh_options import curve_of
-from holon_actors.cli.served_flows import flows_of_packages, flows_to_serve
-from holon_actors.cli.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.options.cluster import addresses_of, naming_key_options, peer_options
+from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.mesh import curve_of
+from holon_actors.cli.servers.served_flows import flows_of_packages, flows_to_serve
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 from holon_actors.distributed import Worker
 
 __all__ = ["command"]

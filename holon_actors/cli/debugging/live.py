@@ -13,7 +13,7 @@ import click
 from holon_actors.blocking import Debugger
 from holon_actors.cli.debugging.stops import Stop
 from holon_actors.cli.errors import FlowTimedOut
-from holon_actors.cli.run_input import input_of
+from holon_actors.cli.input.run_input import input_of
 from holon_actors.flows import Flow, coerce_input
 from holon_actors.typed_values.units import parse_size
 from holon_actors.viz import Breakpoint, DebugState, RecordedRun, Recording

@@ -19,11 +19,11 @@ from holon_actors.cli.debugging.live import LiveRun
 from holon_actors.cli.debugging.recorded import RecordedFlow
 from holon_actors.cli.execution import RunOptions, error_from
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.output import data_only_stdout
-from holon_actors.cli.reporting import printable, report
+from holon_actors.cli.input.prompt_lines import typed_lines
+from holon_actors.cli.output.reporting import printable, report
+from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.cli.settings import Settings
-from holon_actors.cli.typed_lines import typed_lines
+from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["DebugPrompt"]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.cli.jsonable import dump_json
-from holon_actors.cli.reporting import shortened, visible
+from holon_actors.cli.output.reporting import shortened, visible
+from holon_actors.typed_values.to_json import dump_json
 from holon_actors.viz import DebugState, RecordedRun
 
 __all__ = ["Stop", "run_line"]

@@ -6,7 +6,7 @@ import pickle
 from typing import Any
 
 from holon_actors.actors import message
-from holon_actors.context_parts import code_dumps
+from holon_actors.interprocess.context_parts import code_dumps
 
 __all__ = ["Parcel", "packed", "unpacked"]
 

@@ -16,11 +16,11 @@ from typing import Any
 from holon_transports.codec import register_message
 from holon_transports.codec.registry import REGISTRY
 
-from holon_actors.context_parts import code_dumps
 from holon_actors.distributed.packed import Packed, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
-from holon_actors.module_places import PLACES, Place, with_places
+from holon_actors.interprocess.context_parts import code_dumps
+from holon_actors.interprocess.module_places import PLACES, Place, with_places
 from holon_actors.runtime import UnpicklableFlow
 
 __all__ = ["FlowCode", "load_flow"]

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
-from holon_actors.distributed.client.verbs import JobVerbs
 from holon_actors.distributed.peer_link import checked_urls, is_protected
-from holon_actors.serving.life import Startable
+from holon_actors.serving.lifecycle import Startable
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 __all__ = ["CoordinatorClient"]
 
 
-class CoordinatorClient(Startable, JobVerbs):
+class CoordinatorClient(Startable, JobApi):
     """Runs flows on the workers of a cluster, with the verbs of `Coordinator`.
 
     `coordinators` are their addresses; one that lives is enough to find the one that leads.

@@ -27,8 +27,8 @@ from holon_actors.distributed.messages import (
 )
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import NotLeading
-from holon_actors.random_source import RandomSource
 from holon_actors.serving import OutcomeUnknown
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["FIND_S", "ClientActor", "Contact"]
 

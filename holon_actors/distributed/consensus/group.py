@@ -35,8 +35,8 @@ from holon_actors.distributed.consensus.state_machine import StateMachine, check
 from holon_actors.distributed.consensus.status import RaftStatus
 from holon_actors.distributed.consensus.wire.requests import ChangeMembers, HandOver, TakeSnapshot
 from holon_actors.errors import ConfigError
-from holon_actors.metric_values import Readings
 from holon_actors.storage import Disk
+from holon_actors.telemetry.metric_values import Readings
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -307,7 +307,7 @@ class RaftGroup:
 
         member_state.feed.on_leader = on_leader_changed
         self._open_calls = BaseClient(system, sender, self.group, self._settings)
-        system._metric_sources[self._read_metrics] = None
+        system.add_metrics(self._read_metrics)
 
     def _read_metrics(self, readings: Readings) -> None:
         read_member(self.status(), readings)
@@ -321,7 +321,7 @@ class RaftGroup:
 
     async def _close(self) -> None:
         calls, self._open_calls = self._open_calls, None
-        self.system._metric_sources.pop(self._read_metrics, None)
+        self.system.remove_metrics(self._read_metrics)
         try:
             if calls is not None:
                 await self._transfer_leadership(calls)

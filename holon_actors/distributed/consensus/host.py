@@ -14,8 +14,8 @@ from holon_actors.distributed.consensus.errors import RaftError
 from holon_actors.distributed.consensus.metrics import read_log
 from holon_actors.distributed.consensus.storage import LogStore
 from holon_actors.errors import ConfigError, MissingExtra
-from holon_actors.metric_values import Readings
 from holon_actors.storage import Disk, OsDisk
+from holon_actors.telemetry.metric_values import Readings
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -103,14 +103,14 @@ class RaftHost:
             disk = self._own_disk = OsDisk(self._data_dir, lock=True)
         with self.telling_folder():
             self._store = await LogStore.read(disk, self.node_id, check_content=check_readable)
-        self.system._metric_sources[self._read_metrics] = None
+        self.system.add_metrics(self._read_metrics)
 
     def _read_metrics(self, readings: Readings) -> None:
         read_log(self.store, readings)
 
     async def close(self) -> None:
         """Close the log, and the actor system and the disk if the host has created them."""
-        self.system._metric_sources.pop(self._read_metrics, None)
+        self.system.remove_metrics(self._read_metrics)
         try:
             if self._own_system is not None:
                 await self._own_system.shutdown()

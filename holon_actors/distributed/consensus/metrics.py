@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holon_actors.distributed.consensus.status import RaftStatus
-from holon_actors.metric_values import Metric, Readings
+from holon_actors.telemetry.metric_values import Metric, Readings
 
 if TYPE_CHECKING:
     from holon_actors.distributed.consensus.storage import LogStore

@@ -12,8 +12,8 @@ from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.metrics import read_system
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.distributed.backends import BackendActor, FlowCode, cluster_at, connect
+from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
-from holon_actors.distributed.client.verbs import JobVerbs
 from holon_actors.distributed.consensus import MemberStopped
 from holon_actors.distributed.coordinator.coordinator_actor import (
     ACTOR_NAME,
@@ -29,8 +29,8 @@ from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.balancing import StrategyName
-from holon_actors.metric_values import Readings
-from holon_actors.serving.life import Lifecycle
+from holon_actors.serving.lifecycle import Lifecycle
+from holon_actors.telemetry.metric_values import Readings
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -40,7 +40,7 @@ __all__ = ["Coordinator"]
 DRAIN_S = 30.0
 
 
-class Coordinator(Lifecycle, JobVerbs):
+class Coordinator(Lifecycle, JobApi):
     """Runs flows on workers, from the begin of `async with Coordinator(...)` to its end.
 
     - `workers`: addresses of workers to dial; `nodes` is the same. Others dial in, if `bind` is
@@ -181,7 +181,7 @@ class Coordinator(Lifecycle, JobVerbs):
     async def _start(self) -> None:
         if self._cluster is not None:
             await connect(self._cluster)
-        self.system._metric_sources[self._read_metrics] = None
+        self.system.add_metrics(self._read_metrics)
         members = () if self._consensus is None else tuple(self._consensus.members)
         self._actor = self.system.spawn(
             *(CoordinatorActor, self._make_runner, self._fail, self._workers, members),
@@ -240,7 +240,7 @@ class Coordinator(Lifecycle, JobVerbs):
     async def stop(self) -> None:
         """End. Jobs that were not done end too, unless other coordinators go on with them."""
         self._contact.stop()
-        self.system._metric_sources.pop(self._read_metrics, None)
+        self.system.remove_metrics(self._read_metrics)
         if self._following is not None:
             self._following.cancel()
             self._lead(None)

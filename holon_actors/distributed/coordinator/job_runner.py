@@ -11,8 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from holon_actors.actors import ActorRef
-from holon_actors.distributed.coordinator.crew import Crew
-from holon_actors.distributed.coordinator.failures import described, error_of_lost
+from holon_actors.actors.remote.error_codec import describe
 from holon_actors.distributed.coordinator.job_reports import JobReports
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import (
@@ -28,11 +27,13 @@ from holon_actors.distributed.coordinator.job_watch import JobWatch
 from holon_actors.distributed.coordinator.kept_reads import KeptReads
 from holon_actors.distributed.coordinator.retention import Retention
 from holon_actors.distributed.coordinator.running_job import RunningJob
+from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.errors import (
     JobError,
     JobNotFound,
     JobNotKept,
     JobTimeout,
+    PoisonTask,
 )
 from holon_actors.distributed.messages import (
     AddInput,
@@ -82,13 +83,13 @@ class JobRunner:
         self._clock = clock
         self._wall = wall
         self._tell = tell
-        self._crew = Crew(scheduler, clock, tell, unreachable)
+        self._workers = WorkerRegistry(scheduler, clock, tell, unreachable)
         self.is_draining = False  # new jobs are refused
         self.jobs: dict[str, RunningJob] = {}
         self._ending: dict[str, RunningJob] = {}  # whose end is not stored yet
         self._watch = JobWatch(scheduler)
         self._retention = Retention(settings, store.table.jobs.values())
-        self.kept = KeptReads(store, self._crew, self._run_again)
+        self.kept = KeptReads(store, self._workers, self._run_again)
         self.reports = JobReports(self.jobs, store, scheduler, clock, wall)
 
     @property
@@ -100,11 +101,11 @@ class JobRunner:
 
     def add_worker(self, ref: Ref, ready: WorkerReady) -> None:
         """Send tasks to a worker. One that is known has other flows now."""
-        self._crew.add(ref, ready)
+        self._workers.add(ref, ready)
 
     def lose_worker(self, ref: Ref) -> None:
         """Give the tasks of a worker to others."""
-        name = self._crew.remove(ref)
+        name = self._workers.remove(ref)
         if name is not None:
             for lost in self._scheduler.lose_worker(name):
                 self._on_lost(lost)
@@ -112,7 +113,7 @@ class JobRunner:
 
     def drain_worker(self, ref: Ref) -> None:
         """Send a worker no more tasks."""
-        self._crew.drain(ref)
+        self._workers.drain(ref)
 
     def _on_lost(self, lost: Lost) -> None:
         job = self.jobs.get(lost.job)
@@ -140,7 +141,7 @@ class JobRunner:
             return  # it is being accepted, and the client will be told
         if known is not None:
             self._watch.remove(known)
-            self._crew.cancel(self._scheduler.remove_job(opened.id))
+            self._workers.cancel(self._scheduler.remove_job(opened.id))
         job = self.jobs[opened.id] = RunningJob(opened, client, self._clock())
         if not opened.durable:
             self._schedule(job)
@@ -270,12 +271,12 @@ class JobRunner:
         keep_above = KEEP_ABOVE if lease.may_repeat and is_durable else None
         batch = job.batch_of(lease, self._epoch, self._clock(), keep_above)
         if lease.may_repeat or not is_durable:
-            self._crew.send(lease.worker.name, batch)
+            self._workers.send(lease.worker.name, batch)
             return
 
         def begun(error: BaseException | None) -> None:
             if error is None and lease.number in self._scheduler.leases:
-                self._crew.send(lease.worker.name, batch)
+                self._workers.send(lease.worker.name, batch)
 
         # The next coordinator that leads has to know that these tasks may have run.
         self._store.commit(TasksBegun(job.opened.id, *lease.span), begun)
@@ -295,7 +296,7 @@ class JobRunner:
         if done.error is not None:
             self._fail(job, done.error, done.stop, lease.worker.name)
         elif lease.is_copied or lease.is_copy:
-            self._crew.cancel(self._scheduler.superfluous(job.opened.id))
+            self._workers.cancel(self._scheduler.superfluous(job.opened.id))
 
     def _note_times(self, job: RunningJob, lease: Lease, done: BatchDone) -> None:
         times, worker = job.times, lease.worker.name
@@ -351,7 +352,7 @@ class JobRunner:
         trace = self.reports.trace(job) if job.opened.durable else None
         del self.jobs[job.opened.id]
         self._watch.remove(job)
-        self._crew.cancel(self._scheduler.remove_job(job.opened.id))
+        self._workers.cancel(self._scheduler.remove_job(job.opened.id))
 
         def told(error: BaseException | None) -> None:
             if isinstance(error, JobNotKept):
@@ -387,9 +388,28 @@ class JobRunner:
             flow = job.opened.flow, job.opened.version
             text = job.opened.overdue()
             if not self._scheduler.has_workers(flow):
-                text += f"; {self._crew.no_workers(*flow)}"
+                text += f"; {self._workers.no_workers(*flow)}"
             self._fail(job, described(JobTimeout(text)), None, "")
-        for job in self._watch.starved(now, self._crew.patience_s):
+        for job in self._watch.starved(now, self._workers.patience_s):
             self._fail(
-                job, described(self._crew.no_workers(job.opened.flow, job.opened.version)), None, ""
+                job,
+                described(self._workers.no_workers(job.opened.flow, job.opened.version)),
+                None,
+                "",
             )
+
+
+def described(error: BaseException) -> list[Any]:
+    """Return an error for the wire. One that was not raised has no traceback to show."""
+    *facts, trace = describe(error)
+    return [*facts, trace if error.__traceback__ is not None else ""]
+
+
+def error_of_lost(lost: Lost, flow: str) -> list[Any]:
+    """Return the error of a task that died with its worker and is not tried again."""
+    if not lost.is_poison:
+        return described(OutcomeUnknown(flow))
+    text = (
+        f"task {lost.span[0]} of flow {flow!r} has ended several workers, the last: {lost.worker}"
+    )
+    return described(PoisonTask(text))

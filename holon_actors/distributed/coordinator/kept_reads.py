@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from holon_actors.distributed.coordinator.crew import Crew
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import ResultsLost, StoredJob
+from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.kept import DropKept, KeptSent, ReadKept, SendKept
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import NotLeading
@@ -29,9 +29,11 @@ class KeptReads:
     some.
     """
 
-    def __init__(self, store: JobStore, crew: Crew, run_again: Callable[[str], None]) -> None:
+    def __init__(
+        self, store: JobStore, workers: WorkerRegistry, run_again: Callable[[str], None]
+    ) -> None:
         self._store = store
-        self._crew = crew
+        self._workers = workers
         self._run_again = run_again
         self._reads: dict[str, _Read] = {}  # by key
 
@@ -47,7 +49,7 @@ class KeptReads:
         read = self._reads.get(part.kept)
         if read is None:
             read = self._reads[part.kept] = _Read(wanted.job, part.worker)
-            if not self._crew.send(part.worker, SendKept(part.kept)):
+            if not self._workers.send(part.worker, SendKept(part.kept)):
                 read.answers.append(answer)
                 self.on_sent(KeptSent(part.kept, None))
                 return
@@ -90,4 +92,4 @@ class KeptReads:
             if each.kept:
                 keys.setdefault(each.worker, []).append(each.kept)
         for worker, kept in keys.items():
-            self._crew.send(worker, DropKept(kept))
+            self._workers.send(worker, DropKept(kept))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.distributed.coordinator.job_runner import JobRunner
-from holon_actors.metric_values import Metric, Readings
+from holon_actors.telemetry.metric_values import Metric, Readings
 
 __all__ = ["METRICS", "read_coordinator"]
 

@@ -30,18 +30,18 @@ class FlowWork:
         self._lines: dict[int, deque[JobTasks]] = {}  # by priority
         self._priorities: list[int] = []  # the lowest first
 
-    def add_worker(self, worker: WorkerLoad, seat: Member) -> None:
+    def add_worker(self, worker: WorkerLoad, member: Member) -> None:
         """Let a worker take tasks of this flow."""
         self.workers[worker.name] = worker
         self.slots += worker.slots
-        self.ring.add(seat)
+        self.ring.add(member)
 
-    def remove_worker(self, worker: WorkerLoad, seat: Member) -> None:
+    def remove_worker(self, worker: WorkerLoad, member: Member) -> None:
         """Let a worker take no more."""
         if self.workers.pop(worker.name, None) is not None:
             self.slots -= worker.slots
-            self.ring.remove(seat)
-            self.pool.leave_out(seat)
+            self.ring.remove(member)
+            self.pool.leave_out(member)
 
     def put(self, job: JobTasks) -> None:
         """Let a job wait for its turn."""

@@ -20,7 +20,7 @@ from holon_actors.distributed.scheduling.worker import WorkerLoad
 from holon_actors.mesh.balancing import BalancerSettings, Endpoint
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
-from holon_actors.random_source import UniformSource
+from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Lost", "Scheduler"]
 
@@ -54,7 +54,7 @@ class Scheduler:
         self._settings = settings or SchedulingSettings()
         self._by_key = strategy == "consistent-hash"
         self._choose = STRATEGIES[strategy]()
-        self._seat_settings = BalancerSettings()
+        self._member_settings = BalancerSettings()
         self._rng = rng
         self._numbers = lease_numbers or count(1)
         self.jobs: dict[str, JobTasks] = {}
@@ -71,23 +71,23 @@ class Scheduler:
         worker = self.workers[name] = WorkerLoad(name, slots, flows)
         for key, work in self._flows.items():
             if worker.serves(key):
-                self._seat(worker, key, work, now)
+                self._add_member(worker, key, work, now)
 
     def change_flows(self, name: str, flows: Mapping[FlowKey, bool], now: float) -> None:
         """Take in that a worker serves other flows than before. It finishes what it has."""
         worker = self.workers[name]
         worker.change_flows(flows)
         for key, work in self._flows.items():
-            if not worker.serves(key) and key in worker.seats:
-                work.remove_worker(worker, worker.seats.pop(key))
-            elif worker.serves(key) and key not in worker.seats:
-                self._seat(worker, key, work, now)
+            if not worker.serves(key) and key in worker.members:
+                work.remove_worker(worker, worker.members.pop(key))
+            elif worker.serves(key) and key not in worker.members:
+                self._add_member(worker, key, work, now)
 
-    def _seat(self, worker: WorkerLoad, key: FlowKey, work: FlowWork, now: float) -> None:
+    def _add_member(self, worker: WorkerLoad, key: FlowKey, work: FlowWork, now: float) -> None:
         endpoint = Endpoint(worker.name, "")
-        seat = Member(endpoint, work.pool, self._seat_settings, now, new=False)
-        worker.seats[key] = seat
-        work.add_worker(worker, seat)
+        member = Member(endpoint, work.pool, self._member_settings, now, new=False)
+        worker.members[key] = member
+        work.add_worker(worker, member)
         worker.update()
 
     def drain_worker(self, name: str) -> None:
@@ -103,8 +103,8 @@ class Scheduler:
         if worker is None:
             return []
         worker.draining = True  # it has no room any more
-        for key, seat in worker.seats.items():
-            self._flows[key].remove_worker(worker, seat)
+        for key, member in worker.members.items():
+            self._flows[key].remove_worker(worker, member)
         lost = []
         for lease in list(worker.leases.values()):
             self._end(lease)
@@ -158,7 +158,7 @@ class Scheduler:
             work = self._flows[key] = FlowWork()
             for worker in self.workers.values():
                 if worker.serves(key):
-                    self._seat(worker, key, work, now)
+                    self._add_member(worker, key, work, now)
         return work
 
     def has_workers(self, flow: FlowKey) -> bool:
@@ -233,9 +233,9 @@ class Scheduler:
     def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> Member:
         key = job.plan.hash_key
         if self._by_key or key is not None:
-            for seat in work.ring.walk(key or f"{job.plan.flow[0]}/{span[0]}"):
-                if seat.place >= 0:
-                    return seat
+            for member in work.ring.walk(key or f"{job.plan.flow[0]}/{span[0]}"):
+                if member.place >= 0:
+                    return member
         return self._choose(work.pool, now, self._rng)
 
     def _lease(

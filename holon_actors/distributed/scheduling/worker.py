@@ -20,11 +20,11 @@ _AHEAD_BELOW_S = 0.2  # of batches: with longer ones, what waits at a worker cou
 class WorkerLoad:
     """A worker, and what it has to do.
 
-    Invariant: its seats are usable just when `has_room` is true.
+    Invariant: its members are usable just when `has_room` is true.
     """
 
     __slots__ = (
-        *("draining", "flows", "leases", "name", "reserved", "resting", "seats", "slots", "used"),
+        *("draining", "flows", "leases", "name", "reserved", "resting", "members", "slots", "used"),
     )
 
     def __init__(self, name: str, slots: int, flows: Mapping[FlowKey, bool]) -> None:
@@ -33,7 +33,7 @@ class WorkerLoad:
         self.flows = _by_any_version(flows)
         self.used = 0  # slots of all leases; more than `slots` if some wait there
         self.leases: dict[int, Lease] = {}
-        self.seats: dict[FlowKey, Member] = {}  # its place among the workers that have a flow
+        self.members: dict[FlowKey, Member] = {}  # its place among the workers that have a flow
         self.draining = False
         self.reserved = False  # for a task that has to run alone
         self.resting = False  # it has refused a batch
@@ -70,14 +70,14 @@ class WorkerLoad:
         )
 
     def update(self) -> None:
-        """Take the seats, or leave them, as the load has changed."""
+        """Enable or disable its pool members after its load has changed."""
         has_room = self.has_room()
-        for seat in self.seats.values():
-            seat.in_flight = 100 * self.used // self.slots  # percent, as workers differ in size
+        for member in self.members.values():
+            member.in_flight = 100 * self.used // self.slots  # percent, as workers differ in size
             if has_room:
-                seat.pool.use(seat)
+                member.pool.use(member)
             else:
-                seat.pool.leave_out(seat)
+                member.pool.leave_out(member)
 
 
 def _by_any_version(flows: Mapping[FlowKey, bool]) -> dict[FlowKey, bool]:

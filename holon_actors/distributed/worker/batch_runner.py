@@ -16,8 +16,8 @@ from holon_actors.distributed.worker.task_log import TaskLog
 from holon_actors.flows.inputs import parameters_of
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime import CpuTimeExceeded, Execution, MemoryLimitExceeded, WorkerCrashed
-from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Answer, Batch, Call, Code, FlowNotServed, FlowServer, Part
+from holon_actors.trace_context import TraceContext
 
 __all__ = ["BatchAnswer", "BatchRunner"]
 

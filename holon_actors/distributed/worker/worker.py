@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.remote.endpoints import endpoint_url
-from holon_actors.cgroups import available_cores
 from holon_actors.distributed.messages import WorkerLeaving
 from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.distributed.worker.worker_actor import (
@@ -24,7 +23,8 @@ from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer
 from holon_actors.serving.catalog import Flows
 from holon_actors.serving.last_notice import give_last_notice
-from holon_actors.serving.life import FlowServing
+from holon_actors.serving.lifecycle import FlowServing
+from holon_actors.util.cgroups import available_cores
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve

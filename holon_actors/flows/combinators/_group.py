@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.results import Ok
-from holon_actors.interrupts import EXITS, is_from_user
+from holon_actors.util.interrupts import EXITS, is_from_user
 
 if TYPE_CHECKING:
     from asyncio import Task

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, overload
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._backoff import BACKOFFS, Backoff, RetryPolicy
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._checks import seconds, whole
@@ -22,8 +21,29 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.results import Err, Ok
+from holon_actors.util.backoff import GROWTHS, Growth, backoff_s
 
 ErrorTypes = type[Exception] | tuple[type[Exception], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RetryPolicy:
+    """The settings of `retry`, already checked."""
+
+    max_retries: int
+    delay_s: float
+    backoff: Growth
+    jitter: bool
+    delay_max_s: float
+
+    def wait_s(self, failed: int, random: Callable[[], float]) -> float:
+        """Return the seconds to wait after `failed` failures (1 or more).
+
+        With jitter, the delay is a random part of the full wait ("full jitter"), which spreads
+        callers best that failed at the same time.
+        """
+        wait = backoff_s(failed, self.delay_s, self.delay_max_s, self.backoff)
+        return wait * random() if self.jitter else wait
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -96,7 +116,7 @@ def retry(
     f: F,
     max_retries: int = 3,
     delay: float = 0.1,
-    backoff: Backoff = "exponential",
+    backoff: Growth = "exponential",
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
@@ -107,7 +127,7 @@ def retry(
     f: AsyncFunctionOf[A, B],
     max_retries: int = 3,
     delay: float = 0.1,
-    backoff: Backoff = "exponential",
+    backoff: Growth = "exponential",
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
@@ -118,7 +138,7 @@ def retry(
     f: FunctionOf[A, B],
     max_retries: int = 3,
     delay: float = 0.1,
-    backoff: Backoff = "exponential",
+    backoff: Growth = "exponential",
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
@@ -128,7 +148,7 @@ def retry(
     f: Callable[..., Any],
     max_retries: int = 3,
     delay: float = 0.1,
-    backoff: Backoff = "exponential",
+    backoff: Growth = "exponential",
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
@@ -155,8 +175,8 @@ def retry(
     whole("retry(max_retries=...)", max_retries, 0)
     seconds("retry(delay=...)", delay, zero=True)
     seconds("retry(max_delay=...)", max_delay, zero=True)
-    if backoff not in BACKOFFS:
-        raise ConfigError(f"retry(backoff=...): one of {', '.join(BACKOFFS)}; got {backoff!r}")
+    if backoff not in GROWTHS:
+        raise ConfigError(f"retry(backoff=...): one of {', '.join(GROWTHS)}; got {backoff!r}")
     kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
     if not kinds or not all(_is_error_type(kind) for kind in kinds):
         raise ConfigError(f"retry(retry_on=...): expected exception types, got {retry_on!r}")

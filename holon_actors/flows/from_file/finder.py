@@ -22,7 +22,7 @@ from typing import Any
 
 from holon_actors.flows.from_file.aliases import neighbours_importable, spec_within_alias
 from holon_actors.flows.from_file.neighbours import with_neighbours
-from holon_actors.module_places import PLACES, Place, share_with_children
+from holon_actors.interprocess.module_places import PLACES, Place, share_with_children
 
 
 class NeighbourLoader(SourceFileLoader):

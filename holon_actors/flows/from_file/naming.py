@@ -14,7 +14,7 @@ import sys
 from importlib.machinery import ModuleSpec, all_suffixes
 from pathlib import Path
 
-from holon_actors.module_places import PLACES, Place
+from holon_actors.interprocess.module_places import PLACES, Place
 
 _RELATIVE = re.compile(rb"^[ \t]*from[ \t]*(\.+)[ \t]*[\w.]*[ \t]*import\b", re.MULTILINE)
 

@@ -16,10 +16,10 @@ from holon_actors.integrations.consuming.metrics import read_consumer
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Source
-from holon_actors.metric_values import Readings
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer, IdempotencyStore, MemoryStore
-from holon_actors.serving.life import DRAIN_S, FlowServing
+from holon_actors.serving.lifecycle import DRAIN_S, FlowServing
+from holon_actors.telemetry.metric_values import Readings
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Consumer", "ConsumerStuck"]
@@ -83,7 +83,7 @@ class Consumer(FlowServing):
         opened = self._opened = loop.create_future()
         child = Child(SessionActor, self, opened, shutdown=CLOSE_S)
         self._keeper = self._engine.system.spawn(Supervisor, [child], _RESTARTS)
-        self._engine.system._metric_sources[self._read_metrics] = None
+        self._engine.system.add_metrics(self._read_metrics)
         try:
             await opened
         except BaseException:
@@ -143,7 +143,7 @@ class Consumer(FlowServing):
             if self._opened is not None and not self._opened.done():
                 self._opened.set_result(None)
             if keeper is not None:
-                self._engine.system._metric_sources.pop(self._read_metrics, None)
+                self._engine.system.remove_metrics(self._read_metrics)
                 keeper.stop()
                 await keeper.wait_stopped()
             await self._end_engine()

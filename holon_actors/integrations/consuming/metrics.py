@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from holon_actors.integrations.consuming.session import Session
-from holon_actors.metric_values import Metric, Readings
+from holon_actors.telemetry.metric_values import Metric, Readings
 
 __all__ = ["METRICS", "read_consumer"]
 

@@ -13,15 +13,15 @@ from functools import partial
 from typing import Any, TypeVar
 
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
+from holon_actors.integrations.consuming.disposition import Disposition, disposition_of, pause_s
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.consuming.fate import Fate, fate_of, pause_s
 from holon_actors.integrations.consuming.intake import Intake
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.settling import AWAY_S, Outbox, away_s, log_away
 from holon_actors.integrations.consuming.source import Source
-from holon_actors.random_source import RandomSource
 from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["Session"]
 
@@ -233,12 +233,12 @@ class Session:
             self._settle(Settled(message, reason=earlier))
             return None
         if settings.runs_once and message.attempts > 1:
-            self._on_fate(message, Fate("dead", str(OutcomeUnknown(settings.name))), None)
+            self._dispose(message, Disposition("dead", str(OutcomeUnknown(settings.name))), None)
             return None
         try:
             return settings.call_of(message)
         except Exception as error:  # noqa: BLE001  # whatever is wrong with it, others go on
-            self._on_fate(message, Fate("dead", str(error) or repr(error)), None)
+            self._dispose(message, Disposition("dead", str(error) or repr(error)), None)
             return None
 
     def _run(self, message: Message, call: Call) -> None:
@@ -282,29 +282,29 @@ class Session:
             self._forget(message)
             return
         most = 1 if self._settings.runs_once else self._settings.max_attempts
-        fate = fate_of(answer, message.attempts, most)
+        disposition = disposition_of(answer, message.attempts, most)
         result = None
-        if fate.verdict == "done":
+        if disposition.verdict == "done":
             try:
                 result = self._settings.result_of(message, answer.value)
             except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
-                fate = Fate("dead", f"the result cannot be written: {error}")
-        self._on_fate(message, fate, result)
+                disposition = Disposition("dead", f"the result cannot be written: {error}")
+        self._dispose(message, disposition, result)
 
-    def _on_fate(self, message: Message, fate: Fate, result: bytes | None) -> None:
-        if fate.verdict == "done":
+    def _dispose(self, message: Message, disposition: Disposition, result: bytes | None) -> None:
+        if disposition.verdict == "done":
             self._settle(Settled(message, result))
-        elif fate.verdict == "dead" and self._keeps_letter(message):
-            self._settle(Settled(message, reason=fate.reason, stack=fate.stack))
+        elif disposition.verdict == "dead" and self._keeps_letter(message):
+            self._settle(Settled(message, reason=disposition.reason, stack=disposition.stack))
         elif message.source not in self.intake.sources:
             self._forget(message)  # it comes again, here or at another member
         else:
-            if fate.counts:
+            if disposition.counts:
                 self._counts["failed"] += 1
-                _logger.warning("%s, %s: %s", self.source.name, message.place, fate.reason)
-            if fate.verdict == "dead" and self._settings.halts:
+                _logger.warning("%s, %s: %s", self.source.name, message.place, disposition.reason)
+            if disposition.verdict == "dead" and self._settings.halts:
                 self.intake.halt(message)
-            self._work(message, self._try_again(message, fate))
+            self._work(message, self._try_again(message, disposition))
             self.intake.rest(message)
             self._begin_next()
 
@@ -317,11 +317,11 @@ class Session:
             _logger.error("%s, %s: %s", self.source.name, message.place, refusal)
         return refusal is None
 
-    async def _try_again(self, message: Message, fate: Fate) -> None:
+    async def _try_again(self, message: Message, disposition: Disposition) -> None:
         """Begin anew after a pause. The message keeps its slot: if all fail, none are added."""
         await asyncio.sleep(pause_s(message.attempts, self._rng))
         self.intake.rest(message, rests=False)
-        if fate.counts:
+        if disposition.counts:
             if not await self._patiently(partial(self.source.begin_again, message)):
                 self._forget(message)
                 return

@@ -13,8 +13,8 @@ from holon_actors.flows.json_input import InputTypes
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format
 from holon_actors.runtime.options import check_seconds, check_whole, level_of
-from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Call, Catalog, NameNeeded
+from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.served_values import with_bytes
 from holon_actors.typed_values.units import parse_duration
 

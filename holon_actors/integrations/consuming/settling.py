@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.source import Source
-from holon_actors.random_source import UniformSource
+from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Outbox", "away_s", "log_away"]
 

@@ -10,14 +10,14 @@ from holon_actors.errors import MissingExtra
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
 from holon_actors.integrations.grpc.proto_file import SERVICE
-from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import Code, StreamNeeded
-from holon_actors.tracer import hop
+from holon_actors.telemetry.tracer import hop
+from holon_actors.trace_context import current_trace
 
 if TYPE_CHECKING:
     import grpc
 
-    from holon_actors.integrations.grpc.learned import Method
+    from holon_actors.integrations.grpc.reflection import Method
 
 __all__ = ["GrpcClient"]
 
@@ -42,7 +42,7 @@ class GrpcClient(ClosedByBlock):
         metadata: Mapping[str, str] | None = None,
     ) -> None:
         try:
-            from holon_actors.integrations.grpc.learned import Service  # noqa: PLC0415  # an extra
+            from holon_actors.integrations.grpc.reflection import Service  # noqa: PLC0415  # an extra
         except ImportError as error:
             raise MissingExtra("grpc", "GrpcClient") from error
         self._service = Service(address, service, credentials, [*(metadata or {}).items()])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
+from typing import Any, NoReturn
 
 import grpc
 from google.protobuf import descriptor_pool, struct_pb2
@@ -20,10 +20,9 @@ from holon_actors.integrations.grpc.forms import Form
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.integrations.grpc.statuses import status_of
-from holon_actors.integrations.grpc.token_check import TokenCheck
-from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, ServedFlow
 from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.trace_context import TraceContext
 
 __all__ = ["Methods"]
 
@@ -31,6 +30,8 @@ _KEY_MAX = 255  # characters of an idempotency key
 _BUILT_IN = (struct_pb2, health_pb2, reflection_pb2)
 
 _log = logging.getLogger("holon_actors")
+
+_OPEN = f"/{health.SERVICE_NAME}/"  # probes have no tokens
 
 
 class Methods:
@@ -197,3 +198,29 @@ class _Method:
             _log.error("flow %r has failed", self._served.name, exc_info=answer.error)
         status = status_of(answer, self._served.name)
         await context.abort_with_status(rpc_status.to_status(status))
+
+
+class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has no types
+    """Looks at the metadata of each call before its method is found."""
+
+    def __init__(self, tokens: BearerTokens) -> None:
+        self._tokens = tokens
+
+    async def intercept_service(
+        self,
+        continuation: Callable[[grpc.HandlerCallDetails], Awaitable[grpc.RpcMethodHandler]],
+        details: grpc.HandlerCallDetails,
+    ) -> grpc.RpcMethodHandler:
+        """Return the handler of the call, or one that refuses it."""
+        sent: dict[str, Any] = dict(details.invocation_metadata or ())
+        if details.method.startswith(_OPEN) or self._tokens.accept(sent.get("authorization", "")):
+            return await continuation(details)
+        return _REFUSAL
+
+
+async def _refuse(_: Any, context: grpc.aio.ServicerContext) -> NoReturn:
+    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "a bearer token is needed")
+    raise AssertionError  # `abort` has raised
+
+
+_REFUSAL = grpc.stream_stream_rpc_method_handler(_refuse)

@@ -24,8 +24,8 @@ from holon_actors.serving import (
 )
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.catalog import Flows
-from holon_actors.serving.life import FlowServing
-from holon_actors.serving.whole_steps import whole
+from holon_actors.serving.lifecycle import FlowServing
+from holon_actors.serving.shield import whole
 from holon_actors.typed_values.units import parse_size
 
 if TYPE_CHECKING:

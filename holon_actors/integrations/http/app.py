@@ -33,9 +33,9 @@ from holon_actors.integrations.http.messages import (
     Response,
 )
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
-from holon_actors.runtime.trace_context import TraceContext
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
 from holon_actors.serving.catalog import ServedFlow
+from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.units import parse_duration
 
 __all__ = ["FlowApp", "Route"]

@@ -16,11 +16,10 @@ from holon_actors.integrations.http.errors import (
     HttpCallTimeout,
     HttpServerUnreachable,
 )
-from holon_actors.integrations.http.event_reader import EventReader
 from holon_actors.integrations.http.problems import code_of
-from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import Code
-from holon_actors.tracer import hop
+from holon_actors.telemetry.tracer import hop
+from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.served_values import served_json
 
 if TYPE_CHECKING:
@@ -258,3 +257,31 @@ def _error_of(path: str, status: int | None, headers: Any, content: bytes) -> Ht
         float(after) if after.isdigit() else None,
         problem.get("instance"),
     )
+
+
+class EventReader:
+    """Keeps what has come of an event until it is whole."""
+
+    def __init__(self) -> None:
+        self._line: list[bytes] = []  # the parts of a line without its end
+        self._name = ""
+        self._data: list[bytes] = []
+
+    def read(self, chunk: bytes) -> list[tuple[str, bytes]]:
+        """Return the name and the data of each event that ends in `chunk`."""
+        *ends, rest = chunk.split(b"\n")
+        events = []
+        for end in ends:
+            line = b"".join([*self._line, end]).removesuffix(b"\r")
+            self._line.clear()
+            field, _, value = line.partition(b":")
+            if field == b"data":
+                self._data.append(value.removeprefix(b" "))
+            elif field == b"event":
+                self._name = value.strip().decode("utf-8", "replace")
+            elif not line:
+                if self._data:
+                    events.append((self._name, b"\n".join(self._data)))
+                self._name, self._data = "", []
+        self._line.append(rest)
+        return events

@@ -32,8 +32,8 @@ from holon_actors.serving import (
     json_encoding,
 )
 from holon_actors.serving.catalog import ServedFlow
-from holon_actors.serving.life import DRAIN_S, FlowServing
-from holon_actors.serving.whole_steps import whole
+from holon_actors.serving.lifecycle import DRAIN_S, FlowServing
+from holon_actors.serving.shield import whole
 from holon_actors.typed_values.units import parse_duration, parse_size
 
 if TYPE_CHECKING:
@@ -219,7 +219,7 @@ class HttpServer(FlowServing):
         loop = asyncio.get_running_loop()
         if self._loop is not None and (self._loop is loop or not self._loop.is_closed()):
             return
-        if self._given_engine is None and self._engine._state != "new":
+        if self._given_engine is None and self._engine.state != "new":
             self._engine = _new_engine()
         self._started_engine = False
         self._keeper = None

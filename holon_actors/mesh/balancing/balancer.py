@@ -15,23 +15,25 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
-from math import ceil, inf
+from math import ceil, inf, sqrt
 
 from holon_actors.mesh.balancing.breaker import BreakerState
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
 from holon_actors.mesh.balancing.hash_ring import HashRing
 from holon_actors.mesh.balancing.member import Member
-from holon_actors.mesh.balancing.outliers import find_outliers
 from holon_actors.mesh.balancing.pick import Pick
 from holon_actors.mesh.balancing.pool import Pool
 from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
-from holon_actors.random_source import UniformSource
+from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Balancer", "EndpointView"]
 
 _REDRAWS_MAX = 4
 _WEIGHT = 0.1  # of the last call in the usual latency
+
+_DEVIATIONS = 1.9
+_CHANCE = 4.0  # standard errors: one healthy endpoint in thirty thousand is that far off
 
 
 @dataclass(frozen=True, slots=True)
@@ -386,3 +388,37 @@ class Balancer:
         for member in judged:
             if member.place >= 0 and member.ejections:
                 member.ejections -= 1
+
+
+def find_outliers(members: Collection[Member], settings: BalancerSettings) -> list[Member]:
+    """Return the members to eject, the worst first, and start a new interval.
+
+    An endpoint is an outlier if its success rate is below the mean by 1.9 standard deviations,
+    which is the rule of Envoy and gRPC, and by more than chance explains: flows may raise errors of
+    their own everywhere, and one endpoint of ten always has the most. Only endpoints with enough
+    calls are compared, and only if there are enough of them. At most a tenth of all endpoints is
+    ejected at a time, rounded down; one may always be.
+    """
+    rates = {
+        member: 1 - member.failed / member.calls
+        for member in members
+        if member.calls >= settings.eject_calls_min
+    }
+    worst = _worst(rates) if len(rates) >= settings.eject_endpoints_min else []
+    for member in members:
+        member.calls = member.failed = 0
+    out = sum(member.breaker.reason == "outlier" and member.place < 0 for member in members)
+    room = max(1, int(len(members) * settings.eject_share_max)) - out
+    return worst[: max(0, room)]
+
+
+def _worst(rates: dict[Member, float]) -> list[Member]:
+    """Return the members whose success rate is far below that of the others."""
+    mean = sum(rates.values()) / len(rates)
+    deviation = sqrt(sum((rate - mean) ** 2 for rate in rates.values()) / len(rates))
+
+    def is_outlier(member: Member) -> bool:
+        by_chance = sqrt(max(0.0, mean * (1 - mean)) / member.calls)
+        return mean - rates[member] > max(_DEVIATIONS * deviation, _CHANCE * by_chance)
+
+    return sorted(filter(is_outlier, rates), key=rates.__getitem__)

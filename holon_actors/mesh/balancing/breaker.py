@@ -20,7 +20,8 @@ from typing import Literal
 
 from holon_actors.mesh.balancing.endpoint import Outcome
 from holon_actors.mesh.balancing.settings import BalancerSettings
-from holon_actors.random_source import UniformSource
+from holon_actors.util.backoff import backoff_s
+from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Breaker", "BreakerState"]
 
@@ -99,10 +100,8 @@ class Breaker:
 
     def _grown(self, first_s: float) -> float:
         """Return the length of the next rest: twice as long each time, up to the limit."""
-        longest_s = max(first_s, self._settings.rest_max)
-        seconds = min(first_s * 2.0 ** min(self._rests, 30), longest_s)
         self._rests += 1
-        return seconds
+        return backoff_s(self._rests, first_s, max(first_s, self._settings.rest_max))
 
     def rest(self, seconds: float, reason: str, now: float, rng: UniformSource) -> None:
         """Begin a rest. Its length varies by a fifth, so that callers do not return together."""

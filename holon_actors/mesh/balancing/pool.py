@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.mesh.balancing.member import Member
-from holon_actors.random_source import UniformSource
+from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Pool"]
 

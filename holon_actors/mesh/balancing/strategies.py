@@ -14,7 +14,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.mesh.balancing.latency import UNKNOWN
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.pool import Pool
-from holon_actors.random_source import UniformSource
+from holon_actors.util.random_source import UniformSource
 
 __all__ = ["STRATEGIES", "Choose", "StrategyName", "check_strategy"]
 

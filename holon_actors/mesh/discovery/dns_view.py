@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import NodeAddress
-from holon_actors.random_source import UniformSource
+from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DnsAnswer", "DnsSettings", "DnsView", "proportional"]

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from holon_actors.mesh.discovery.base import Change, NodeAddress
 from holon_actors.mesh.discovery.told_nodes import ToldNodes
-from holon_actors.mesh.retry_pause import retry_pause
+from holon_actors.util.backoff import jittered_backoff_s
 
 __all__ = ["Announcement", "NodeSets", "SourceFailed", "follow"]
 
@@ -120,7 +120,7 @@ async def _persist(
                 _logger.warning("%s fails, and is tried again: %s", source, _reason(error))
             failing = True
             failures = 1 if clock() - began > RETRY_MAX_S else failures + 1
-            await asyncio.sleep(retry_pause(failures, RETRY_S, RETRY_MAX_S, rng))
+            await asyncio.sleep(jittered_backoff_s(failures, RETRY_S, RETRY_MAX_S, rng))
 
 
 def _reason(error: Exception) -> str:

@@ -17,6 +17,7 @@ from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._log import KernelLog
+from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.actors.kernel.events import (
     ActorEvent,
     ActorFailed,
@@ -27,7 +28,6 @@ from holon_actors.actors.kernel.events import (
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.errors import ConfigError
 from holon_actors.testing._kernel.ask_limits import RootClock, SimDeadlines
-from holon_actors.testing._kernel.cells import SimCell
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._kernel.turns import SimDispatcher, SimHandlerTasks
 from holon_actors.testing._kernel.waits import Waits
@@ -139,3 +139,27 @@ class SimPlatform:
                 note("restarted", ref)
             case ActorTerminated(ref=ref, reason=reason):
                 note("ended", ref, None, reason)
+
+
+class SimCell(Cell):
+    """An actor of a simulated system."""
+
+    __slots__ = ("_platform", "_recorder")
+
+    def __init__(self, system: Any, *args: Any) -> None:
+        super().__init__(system, *args)
+        self._platform: SimPlatform = system._platform
+        self._recorder = recorder = self._platform.recorder
+        recorder.append((recorder.now_ns, "spawned", recorder.current, self, None))
+
+    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        recorder = self._recorder
+        recorder.append((recorder.now_ns, "sent", sender or recorder.current, self, message))
+        super().tell(message, sender)
+
+    def _post(self, envelope: Envelope) -> None:
+        recorder = self._recorder
+        asker = envelope[1] or recorder.current
+        recorder.append((recorder.now_ns, "asked", asker, self, envelope[0]))
+        self._platform.waits.begin(asker, self, envelope)
+        super()._post(envelope)

@@ -14,7 +14,7 @@ from holon_actors.actors import ActorSystem
 from holon_actors.actors.admin import GetSystemLog
 from holon_actors.errors import ConfigError, HolonError, MissingExtra
 from holon_actors.serving.bearer_tokens import BearerTokens
-from holon_actors.serving.life import DRAIN_S, Lifecycle
+from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle
 from holon_actors.viz.dashboard.source import OwnSystem, Source
 
 if TYPE_CHECKING:

@@ -14,14 +14,20 @@ from weakref import WeakSet
 
 from aiohttp import web
 
-from holon_actors.actors.admin import Inspect, ReadMailbox
+from holon_actors.actors.admin import (
+    GetActorChanges,
+    GetSystemEvents,
+    GetSystemLog,
+    Inspect,
+    ReadMailbox,
+)
 from holon_actors.errors import HolonError
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.viz.dashboard.control import request_of
-from holon_actors.viz.dashboard.feed import Cursor, Feed
+from holon_actors.viz.dashboard.feed import Cursor, Feed, Look
 from holon_actors.viz.dashboard.guards import HEADERS, is_of, may_control, names_loopback
+from holon_actors.viz.dashboard.parts import PartsReader
 from holon_actors.viz.dashboard.source import Source
-from holon_actors.viz.dashboard.watcher import Watcher
 
 __all__ = ["PageServer"]
 
@@ -197,3 +203,32 @@ def _file(data: bytes, kind: str) -> _Handler:
         return web.Response(body=data, content_type=kind, charset="utf-8")
 
     return answer
+
+
+class Watcher:
+    """Asks a system for what a page lacks. `clock` returns seconds."""
+
+    def __init__(self, source: Source, clock: Callable[[], float]) -> None:
+        self._source = source
+        self._parts = PartsReader(source, clock)
+
+    async def look(self, cursor: Cursor, *, parts: bool = True) -> Look:
+        """Return what the system answers, or why it does not. Its parts take the longest; without
+        them there is only its name.
+        """
+        ask = self._source.ask
+        found: dict[str, Any] = {}
+        try:
+            actors = found["actors"] = await ask(GetActorChanges(cursor.revision, cursor.table))
+            cursor = cursor.at(actors.table)
+            found["events"] = await ask(GetSystemEvents(cursor.event))
+            found["log"] = await ask(GetSystemLog(cursor.line))
+            if parts:
+                found["parts"] = await self._parts.read()
+            else:
+                found["parts"] = {"system": await self._parts.read_system()}
+        except (
+            HolonError
+        ) as error:  # while the event loop is blocked, some are answered all the same
+            found["error"] = str(error)
+        return Look(**found, blocked=self._source.blocked)

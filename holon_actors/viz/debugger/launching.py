@@ -13,8 +13,8 @@ from typing import Any
 from holon_actors.flows import Flow, current_clock, using_clock
 from holon_actors.flows.clock import time_limits
 from holon_actors.flows.stepping import stepped
-from holon_actors.interrupts import is_from_user
 from holon_actors.runtime import WrongIsolation
+from holon_actors.util.interrupts import is_from_user
 from holon_actors.viz.debugger.loop_calls import attempt, current_loop_calls
 from holon_actors.viz.debugger.paused_time import PausedClock
 from holon_actors.viz.debugger.pausing import PausingRunner, _innermost

@@ -14,7 +14,7 @@ from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
-from holon_actors.interrupts import is_from_user
+from holon_actors.util.interrupts import is_from_user
 
 __all__ = ["LoopCalls", "current_loop_calls", "run_in_thread"]
 

@@ -16,7 +16,7 @@ from prometheus_client.metrics_core import (
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.metrics import read_system
-from holon_actors.metric_values import Distribution, Readings
+from holon_actors.telemetry.metric_values import Distribution, Readings
 
 __all__ = ["SystemRegistry", "registry_of"]
 
@@ -27,7 +27,7 @@ class SystemRegistry(CollectorRegistry):
     def __init__(self, system: ActorSystem) -> None:
         super().__init__()
         self._system = ref(system)
-        system._metric_sources[self._read_added] = None
+        system.add_metrics(self._read_added)
 
     def collect(self) -> Iterable[Metric]:
         """Return all metrics as they are now. Any thread may call this."""
@@ -57,7 +57,7 @@ class _Added(CollectorRegistry):
 
 def registry_of(system: ActorSystem) -> SystemRegistry:
     """Return the registry of a system, which keeps it as one of the sources of its metrics."""
-    for source in system._metric_sources:
+    for source in system.metric_sources:
         owner = getattr(source, "__self__", None)
         if isinstance(owner, SystemRegistry):
             return owner

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from holon_actors.tracer import SpanRecord
+from holon_actors.telemetry.tracer import SpanRecord
 
 __all__ = ["chrome_trace", "write_chrome_trace"]
 

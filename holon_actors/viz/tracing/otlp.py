@@ -12,7 +12,7 @@ from holon_actors.errors import MissingExtra
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan
 
-    from holon_actors.tracer import SpanRecord
+    from holon_actors.telemetry.tracer import SpanRecord
 
 __all__ = ["OtlpExporter", "sender_class"]
 

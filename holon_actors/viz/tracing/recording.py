@@ -14,7 +14,7 @@ from typing import Any, Protocol, Self
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.tracing import trace_actors, untrace_actors
 from holon_actors.errors import ConfigError
-from holon_actors.tracer import SpanRecord, Tracer
+from holon_actors.telemetry.tracer import SpanRecord, Tracer
 from holon_actors.viz.tracing.chrome import write_chrome_trace
 from holon_actors.viz.tracing.otlp import OtlpExporter, sender_class
 from holon_actors.viz.tracing.trace_text import trace_text

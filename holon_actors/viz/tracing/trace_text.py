@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from holon_actors.tracer import SpanRecord
+from holon_actors.telemetry.tracer import SpanRecord
 from holon_actors.viz.tracing.waterfall import IDLE, RAN, WIDTH
 
 __all__ = ["trace_text"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holon_actors.actors.admin._process_stack import stack_from
+from holon_actors.actors.admin._queries import stack_from
 from holon_actors.actors.kernel import _handling
 
 THREAD = """Thread 0x00007f0000000001 (most recent call first):

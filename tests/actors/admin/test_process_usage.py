@@ -7,8 +7,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from holon_actors.actors.admin import _process_usage
-from holon_actors.actors.admin._process_usage import process_usage
+from holon_actors.actors.admin import _actor_watch as _process_usage
+from holon_actors.actors.admin._actor_watch import process_usage
 
 
 @pytest.mark.parametrize("statm", ["/proc/self/statm", "/nowhere"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.actors.cluster.local_health import LocalHealth
+from holon_actors.actors.cluster.detector import LocalHealth
 
 
 def test_blame_slows_down_and_praise_speeds_up_within_bounds() -> None:

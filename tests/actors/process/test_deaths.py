@@ -29,7 +29,7 @@ from holon_actors import (
     UnpicklableActor,
 )
 from holon_actors import Child as Spec
-from holon_actors.actors.process.oom_kills import OomKills
+from holon_actors.actors.process.actor_process import OomKills
 from tests.actors.kit import Heard, Scripted, ended, ends_seen, on_process, until
 from tests.actors.process.kit import (
     Add,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holon_actors.actors.process.oom_kills import OomKills
+from holon_actors.actors.process.actor_process import OomKills
 
 
 def test_only_kills_after_the_creation_of_the_counter_count(tmp_path: Path) -> None:

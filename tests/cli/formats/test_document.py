@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from holon_actors.cli import params
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import FORMATS, Document, format_of, parse_text, text_of
+from holon_actors.cli.options import params
 
 CITY = '{"city": "Köln", "team": "東京"}\r\n'
 

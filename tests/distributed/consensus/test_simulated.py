@@ -22,7 +22,7 @@ from holon_actors.distributed.consensus.apply import snapshot_codec
 from holon_actors.distributed.consensus.apply.entry_codec import CommandPacker
 from holon_actors.distributed.consensus.apply.outcomes import value_of
 from holon_actors.distributed.consensus.client.request_sender import member_address
-from holon_actors.distributed.consensus.member import slicing
+from holon_actors.distributed.consensus.member import snapshotting as slicing
 from holon_actors.distributed.consensus.wire.requests import Reads, whole_refusal
 from holon_actors.testing import (
     FaultPlan,

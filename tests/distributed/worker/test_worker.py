@@ -14,7 +14,7 @@ from holon_transports import EndpointInUse
 
 from holon_actors import Engine, EngineClosed, RemoteError, ResourceLimits, flow
 from holon_actors.distributed import Coordinator, NoWorkers, PoisonTask, SchedulingSettings, Worker
-from holon_actors.distributed.coordinator import crew
+from holon_actors.distributed.coordinator import worker_registry
 from tests.support.waiting import until
 
 LIMIT = 512 * 1024 * 1024
@@ -103,7 +103,7 @@ async def test_a_worker_serves_flows_from_and_up_to_any_time(
         await worker.register(None, square)
         assert await running == [x * x for x in range(10)]
         await worker.unregister("square")
-        monkeypatch.setattr(crew, "_LACKING_S", 0.1)
+        monkeypatch.setattr(worker_registry, "_LACKING_S", 0.1)
         with pytest.raises(NoWorkers, match="square"):
             await squares(coordinator, 1)
 

@@ -62,8 +62,8 @@ async def test_a_server_goes_on_if_only_its_port_is_kept() -> None:
 async def test_a_server_ends_the_engine_that_it_has_started() -> None:
     engine = Engine()
     async with GrpcServer(flows=[add], engine=engine):
-        assert engine._state == "running"
-    assert engine._state == "closed"
+        assert engine.state == "running"
+    assert engine.state == "closed"
 
 
 def test_without_grpc_its_extra_is_named_on_construction() -> None:

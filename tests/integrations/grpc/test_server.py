@@ -204,7 +204,7 @@ async def test_a_port_belongs_to_one_server(server: GrpcServer) -> None:
     with pytest.raises(OSError, match=str(server.port)) as caught:
         await second.start()
     assert isinstance(caught.value, HolonError)
-    assert engine._state == "new"
+    assert engine.state == "new"
 
 
 async def test_a_long_or_odd_text_in_an_error_still_arrives(server: GrpcServer) -> None:

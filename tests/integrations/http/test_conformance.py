@@ -11,8 +11,8 @@ import pytest
 
 from holon_actors import Engine
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
-from holon_actors.runtime.trace_context import current_trace
 from holon_actors.serving import Answer, Call, Code
+from holon_actors.trace_context import current_trace
 from tests.serving.conformance import FLOWS, Conformance, Serving
 
 

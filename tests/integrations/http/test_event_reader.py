@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holon_actors.integrations.http.event_reader import EventReader
+from holon_actors.integrations.http.client import EventReader
 
 BODY = (
     b'data: 1\n\n:\n\ndata: "a: b"\r\n\r\nevent: error\ndata: [\ndata:]\n\ndata: 2\n\ndata: half\n'

@@ -188,4 +188,4 @@ async def test_a_server_starts_once_and_leaves_nothing_behind_if_it_cannot(
     other = HttpServer(flows=[echo], port=served.port)
     with pytest.raises(EndpointInUse):
         await other.start()
-    assert other._engine._state == "closed"
+    assert other._engine.state == "closed"

@@ -105,7 +105,7 @@ async def test_a_stop_before_or_during_the_first_request_leaves_no_engine_runnin
         await server.stop()
         assert (await first)[0] in (200, 503)
         assert (await Browser(server).send("POST", "/add", {"x": 5}))[0] == 503
-        assert server._engine._state in ("new", "closed")
+        assert server._engine.state in ("new", "closed")
         if had_begun:
             return
 
@@ -116,7 +116,7 @@ def test_an_application_may_be_started_again_after_its_end() -> None:
     for _ in range(2):
         with fastapi_client(server.asgi) as client:
             assert client.post("/add", json={"x": 5}).json() == 6
-        assert server._engine._state == "closed"
+        assert server._engine.state == "closed"
 
 
 async def test_flows_answer_within_an_application_of_aiohttp() -> None:

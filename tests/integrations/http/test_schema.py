@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, settings
 from schemathesis.checks import not_a_server_error
 from schemathesis.specs.openapi import checks
 
-from holon_actors.cli.served_flows import flows_to_serve
+from holon_actors.cli.servers.served_flows import flows_to_serve
 from holon_actors.integrations.http import HttpServer
 from tests.examples.pages import REPOSITORY
 from tests.support.soak import runs

@@ -13,7 +13,7 @@ from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExport
 from opentelemetry.sdk.trace.export import SpanExportResult
 
 from holon_actors import ActorSystem, ConfigError
-from holon_actors.tracer import SpanRecord
+from holon_actors.telemetry.tracer import SpanRecord
 from holon_actors.viz import TraceRecorder
 from holon_actors.viz.tracing import otlp
 from tests.actors.kit import Echo

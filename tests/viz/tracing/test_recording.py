@@ -19,8 +19,8 @@ from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery
 from holon_actors.serving import Call, Catalog, FlowServer
 from holon_actors.serving.metrics import systems_of
+from holon_actors.telemetry.tracer import SpanRecord
 from holon_actors.trace_context import current_trace
-from holon_actors.tracer import SpanRecord
 from holon_actors.viz import TraceRecorder
 from tests.support.collector import collecting
 from tests.support.waiting import until

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.tracer import SpanRecord
+from holon_actors.telemetry.tracer import SpanRecord
 from holon_actors.viz.tracing.trace_text import trace_text
 
 

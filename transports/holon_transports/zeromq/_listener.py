@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Collection
 
 import zmq
 
-from holon_transports.endpoints import Endpoint, IpcEndpoint
+from holon_transports.endpoints import Endpoint, IpcEndpoint, TcpEndpoint
+from holon_transports.errors import EndpointInUse, EndpointRefused, InvalidEndpoint
 from holon_transports.keys import KeyPair
+from holon_transports.socket_paths import absolute_endpoint
 from holon_transports.transport import Frames
 from holon_transports.zeromq._accepted import AcceptedChannel
-from holon_transports.zeromq._binding import bind
 from holon_transports.zeromq._connection import address_of, hang_up, is_open, user_of
 from holon_transports.zeromq._connection_count import ConnectionCount
 from holon_transports.zeromq._context import TransportContext
@@ -25,7 +27,7 @@ from holon_transports.zeromq._frames import (
     skip_rest,
 )
 from holon_transports.zeromq._identity import is_identity
-from holon_transports.zeromq._ipc import SocketFile
+from holon_transports.zeromq._ipc import SocketFile, check_free, private_umask
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 from holon_transports.zeromq._zap import ZAP_DOMAIN
 
@@ -255,3 +257,38 @@ def _socket(transport_context: TransportContext, keys: KeyPair | None) -> zmq.So
         socket.curve_publickey = keys.public
         socket.zap_enforce_domain = True  # without a `Gatekeeper` no peer is accepted
     return socket
+
+
+def bind(socket: zmq.Socket[bytes], endpoint: Endpoint) -> str:
+    """Bind a socket. Returns the endpoint with the port that was chosen.
+
+    Raises `EndpointInUse`, `EndpointRefused` or `InvalidEndpoint`.
+    """
+    try:
+        if isinstance(endpoint, IpcEndpoint):
+            endpoint = absolute_endpoint(endpoint)
+            check_free(endpoint)
+            with private_umask():
+                socket.bind(str(endpoint))
+        else:
+            socket.ipv6 = isinstance(endpoint, TcpEndpoint) and ":" in endpoint.host
+            socket.bind(str(endpoint))
+    except zmq.ZMQError as error:
+        raise _error(endpoint, error) from error
+    if isinstance(endpoint, TcpEndpoint):
+        bound = socket.last_endpoint
+        assert isinstance(bound, bytes)
+        endpoint = TcpEndpoint(endpoint.host, int(bound.rstrip(b"\0").rpartition(b":")[2]))
+    return str(endpoint)
+
+
+def _error(endpoint: Endpoint, error: zmq.ZMQError) -> Exception:
+    text = str(endpoint)
+    match error.errno:
+        case errno.EADDRINUSE:
+            return EndpointInUse(text)
+        case errno.EADDRNOTAVAIL | errno.ENODEV:
+            return InvalidEndpoint(text, "this machine has no such address or interface")
+        case errno.EACCES | errno.EPERM:
+            return EndpointRefused(text, "this user may not listen there")
+    return InvalidEndpoint(text, f"cannot listen there: {error.strerror}")

@@ -23,7 +23,7 @@ from holon_actors.distributed.consensus.core.roles import (
     Role,
 )
 from holon_actors.distributed.consensus.core.settings import CoreSettings
-from holon_actors.random_source import RandomSource
+from holon_actors.util.random_source import RandomSource
 
 __all__ = ["CoreState"]
 

@@ -11,7 +11,7 @@ import pytest
 
 from holon_actors.distributed.consensus import RaftSettings
 from holon_actors.distributed.consensus.core.messages import AppendRequest
-from holon_actors.distributed.consensus.member import slicing
+from holon_actors.distributed.consensus.member import snapshotting as slicing
 from holon_actors.distributed.consensus.member.log_writer import LogWriter
 from holon_actors.distributed.consensus.member.peer_transport import PeerTransport
 from holon_actors.testing import Simulation, eventually

@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from holon_actors.distributed.consensus.member import slicing as module
-from holon_actors.distributed.consensus.member.slicing import Slices
+from holon_actors.distributed.consensus.member import snapshotting as module
+from holon_actors.distributed.consensus.member.snapshotting import Slices
 
 
 class Others:

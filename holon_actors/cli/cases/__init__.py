@@ -1,0 +1,1 @@
+"""The test cases of `holon test`: reads them, runs them and reports the outcomes."""

@@ -1,0 +1,246 @@
+"""Test cases: reads them from parsed JSON, and decides whether a result or error satisfies a case.
+
+Pure: JSON in, `Case` records and reasons out. Flows are run elsewhere, in `suite.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import Any
+
+from holon_actors.cli.cases.difference import EXACT, MISSING, Difference, Tolerance, differences
+from holon_actors.cli.errors import CaseFileError
+from holon_actors.cli.formats import Document
+from holon_actors.cli.input.arguments import inline_document
+from holon_actors.errors import ConfigError
+from holon_actors.typed_values.json_values import without_marks
+from holon_actors.typed_values.to_json import dump_json
+from holon_actors.typed_values.units import parse_duration
+
+__all__ = [
+    "AnyError",
+    "Case",
+    "ErrorPattern",
+    "judge_error",
+    "judge_result",
+    "parse_cases",
+    "select",
+]
+
+KEYS = frozenset({"name", "input", "expected", "error", "approx", "flow", "timeout"})
+
+# The tolerance of `"approx": true`: six digits, as in most test frameworks.
+USUAL_TOLERANCE = Tolerance(relative=1e-6, absolute=1e-12)
+
+_JSON_CELLS = frozenset({"input", "expected", "approx"})
+
+
+@dataclass(frozen=True)
+class ErrorPattern:
+    """The error that a case expects: a type name, or a part of "Type: message". An empty pattern
+    fits any error.
+    """
+
+    text: str = ""
+
+    def fits(self, error: BaseException) -> bool:
+        """Return whether the pattern fits `error`, by the name of its class or of a base class, or
+        by its text.
+        """
+        names = {kind.__name__ for kind in type(error).__mro__}
+        return self.text in names or self.text in f"{type(error).__name__}: {error}"
+
+
+AnyError = ErrorPattern()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Case:
+    """An input and its expected outcome: the result `expected`, or an error if `error` is not None.
+
+    With MISSING as `input`, the flow's parameters keep their defaults. In `input` and `expected`,
+    the cell of a table is a `Document`, which may have two readings.
+    """
+
+    name: str
+    input: Any
+    expected: Any = None
+    error: ErrorPattern | None = None
+    tolerance: Tolerance = EXACT
+    flow: str | None = None
+    timeout_s: float | None = None
+
+
+def parse_cases(content: Any, where: str) -> list[Case]:
+    """Return the cases in a parsed file. Raises CaseFileError that names case and key."""
+    if not isinstance(content, list):
+        raise CaseFileError(where, f"not a list of cases but {_kind(content)}")
+    if not content:
+        raise CaseFileError(where, "has no cases")
+
+    cases = [_parse(entry, index, where) for index, entry in enumerate(content)]
+    seen: set[str] = set()
+    for index, case in enumerate(cases):
+        if case.name in seen:
+            raise CaseFileError(
+                f"{where}, case {index}, key 'name'", f"{case.name!r} is used twice"
+            )
+        seen.add(case.name)
+    return cases
+
+
+def select(cases: list[Case], pattern: str | None) -> list[Case]:
+    """Return the cases whose name contains `pattern`, or matches it if it has wildcards."""
+    if pattern is None:
+        return cases
+    wanted = pattern if set(pattern) & set("*?[") else f"*{pattern}*"
+    return [case for case in cases if fnmatchcase(case.name, wanted)]
+
+
+def judge_result(case: Case, result: Any) -> tuple[str, list[Difference]]:
+    """Compare a result, in JSON form, with the expected one. Returns the reason for the failure and
+    the differences; both are empty if the case passes.
+    """
+    if case.error is not None:
+        return f"expected {_wanted(case.error)}, got the result {dump_json(result)}", []
+    found = differences(_expected(case, result), result, case.tolerance)
+    return ("the result differs" if found else ""), found
+
+
+def _expected(case: Case, result: Any) -> Any:
+    cell = case.expected
+    if not isinstance(cell, Document):
+        return cell
+    reading = cell.other if cell.other is not None and isinstance(result, str) else cell
+    return without_marks(reading.value)
+
+
+def judge_error(case: Case, error: BaseException) -> str:
+    """Return the reason why `error` fails the case, or "" if the case expects this error."""
+    actual = f"{type(error).__name__}: {error}"
+    if case.error is None:
+        return f"expected a result, got {actual}"
+    return "" if case.error.fits(error) else f"expected {_wanted(case.error)}, got {actual}"
+
+
+def _wanted(pattern: ErrorPattern) -> str:
+    return pattern.text or "any error"
+
+
+def _parse(entry: Any, index: int, where: str) -> Case:
+    place = f"{where}, case {index}"
+    if not isinstance(entry, dict):
+        raise CaseFileError(place, f"not an object but {_kind(entry)}")
+    _check_keys(entry, place)
+    given = entry.get("input", MISSING)  # fitted to the types of the flow later
+    entry = without_marks({**entry, "input": None})
+    return Case(
+        name=_text(entry, "name", place) or f"case {index}",
+        input=given,
+        expected=entry.get("expected"),
+        error=_error(entry, place),
+        tolerance=_tolerance(entry, place),
+        flow=_text(entry, "flow", place),
+        timeout_s=_timeout(entry, place),
+    )
+
+
+def _check_keys(entry: Mapping[str, Any], place: str) -> None:
+    for key in entry:
+        if key not in KEYS:
+            known = ", ".join(sorted(KEYS))
+            raise CaseFileError(f"{place}, key {key!r}", f"unknown; keys are {known}")
+    if ("expected" in entry) == ("error" in entry):
+        raise CaseFileError(place, "needs either 'expected' or 'error'")
+
+
+def _text(entry: Mapping[str, Any], key: str, place: str) -> str | None:
+    value = entry.get(key)
+    if key in entry and (not isinstance(value, str) or not value):
+        raise CaseFileError(f"{place}, key {key!r}", f"not a text but {_kind(value)}")
+    return value
+
+
+def _error(entry: Mapping[str, Any], place: str) -> ErrorPattern | None:
+    if "error" not in entry:
+        return None
+    value = entry["error"]
+    if value is True:
+        return AnyError
+    if isinstance(value, str) and value:
+        return ErrorPattern(value)
+    raise CaseFileError(f"{place}, key 'error'", f"not a text or true but {_kind(value)}")
+
+
+def _tolerance(entry: Mapping[str, Any], place: str) -> Tolerance:
+    value = entry.get("approx", False)
+    if isinstance(value, bool):
+        return USUAL_TOLERANCE if value else EXACT
+    if isinstance(value, (int, float)) and value >= 0:
+        return Tolerance(absolute=value)
+    raise CaseFileError(f"{place}, key 'approx'", f"not a tolerance or true but {_kind(value)}")
+
+
+def _timeout(entry: Mapping[str, Any], place: str) -> float | None:
+    if "timeout" not in entry:
+        return None
+    where = f"{place}, key 'timeout'"
+    value = entry["timeout"]
+    if isinstance(value, bool) or not isinstance(value, (int, float, str)):
+        raise CaseFileError(where, f"not a duration but {_kind(value)}")
+    try:
+        seconds = parse_duration(value)
+    except ConfigError as error:
+        raise CaseFileError(where, str(error)) from error
+
+    if seconds <= 0:
+        raise CaseFileError(where, f"{value!r} is not longer than zero")
+    return seconds
+
+
+def _kind(value: Any) -> str:
+    match value:
+        case None:
+            return "null"
+        case bool():
+            return "true" if value else "false"
+        case dict():
+            return "an object"
+        case list():
+            return "a list"
+        case str():
+            return "a text" if value else "an empty text"
+        case _:
+            return f"the number {value}"
+
+
+def case_entries(document: Document, where: str) -> Any:
+    """Return the value that `parse_cases` takes.
+
+    TOML has no lists at the top: an object with nothing but `cases` stands for that list. In a
+    table, an empty cell is left out; `input`, `expected` and `approx` are JSON or plain text.
+
+    Raises InputRejected for broken JSON in a cell.
+    """
+    value = document.value
+    if document.other is not None and type(value) is dict:
+        value = document.other.value
+    if type(value) is dict and value.keys() == {"cases"}:
+        value = value["cases"]
+    if document.cells:
+        return [_entry(row, f"{where}, case {index}") for index, row in enumerate(value)]
+    return value
+
+
+def _entry(row: Mapping[str, str], where: str) -> dict[str, Any]:
+    entry: dict[str, Any] = {key: cell for key, cell in row.items() if cell}
+    for key in entry.keys() & _JSON_CELLS:
+        found = inline_document(row[key], f"{where}, key {key!r}", exact=True)
+        document = found or Document(row[key])
+        # The flow tells whether a cell such as 5 is a number or a text.
+        entry[key] = document.value if key == "approx" else document
+    if entry.get("error") == "true":
+        entry["error"] = True
+    return entry

@@ -1,0 +1,90 @@
+"""Runs test cases in sequence on one engine, and compares the outcomes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any
+
+from holon_actors.cli.cases.case import Case, judge_error, judge_result
+from holon_actors.cli.cases.difference import MISSING, Difference
+from holon_actors.cli.cases.outcomes import Outcome
+from holon_actors.cli.errors import FlowFailed, FlowTimedOut, InputRejected, ResultNotJson
+from holon_actors.cli.execution import RunOptions, make_engine, run_flow
+from holon_actors.cli.formats import Document
+from holon_actors.cli.input.arguments import FlowInput
+from holon_actors.cli.input.loading import input_when_none_given
+from holon_actors.flows import Flow
+from holon_actors.flows.json_input import FittedInput
+from holon_actors.runtime import Engine
+from holon_actors.typed_values.json_values import without_marks
+from holon_actors.typed_values.to_json import plain
+
+__all__ = ["Suite", "run_suite"]
+
+# The reason why a case failed, and the differences; both are empty if it passed.
+Finding = tuple[str, list[Difference]]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Suite:
+    """Test cases with their flows, and the options for running them."""
+
+    trials: list[tuple[Flow[Any, Any], Case]]
+    plan: RunOptions
+    fail_fast: bool = False
+
+
+async def run_suite(suite: Suite, advance: Callable[[], None]) -> list[Outcome]:
+    """Run the cases. Returns an outcome per case, in order; `advance` is called after each case."""
+    outcomes: list[Outcome] = []
+    inputs = {flow: FlowInput(flow) for flow in {flow for flow, _ in suite.trials}}
+    async with make_engine(suite.plan) as engine:
+        for flow, case in suite.trials:
+            outcomes.append(await _try(engine, inputs[flow], case, suite.plan))
+            advance()
+            if suite.fail_fast and outcomes[-1].status == "failed":
+                break
+
+    skipped = suite.trials[len(outcomes) :]
+    return outcomes + [_outcome(flow, case, "skipped") for flow, case in skipped]
+
+
+async def _try(engine: Engine, flow_input: FlowInput, case: Case, plan: RunOptions) -> Outcome:
+    loop = asyncio.get_running_loop()
+    started = loop.time()
+    flow = flow_input.flow
+    fitted = _fitted(flow_input, case.input)
+    reason, places = await _finding(engine, flow, replace(case, input=fitted.value), plan)
+    outcome = _outcome(flow, case, "failed" if reason else "passed")
+    return replace(
+        outcome,
+        duration_s=loop.time() - started,
+        reason=reason,
+        places=places,
+        unknown_keys=fitted.unknown_keys,
+    )
+
+
+def _fitted(flow_input: FlowInput, given: Any) -> FittedInput:
+    document = given if isinstance(given, Document) else Document(given)
+    if not flow_input.types.exact:
+        document = replace(document, value=without_marks(document.value))
+    return flow_input.fit(document)[0]
+
+
+async def _finding(engine: Engine, flow: Flow[Any, Any], case: Case, plan: RunOptions) -> Finding:
+    timeout_s = case.timeout_s if case.timeout_s is not None else plan.timeout_s
+    try:
+        value = input_when_none_given(flow) if case.input is MISSING else case.input
+        run = await run_flow(engine, flow, value, replace(plan, timeout_s=timeout_s))
+        return judge_result(case, plain(run.result))
+    except FlowFailed as error:
+        return judge_error(case, error.error), []
+    except (FlowTimedOut, InputRejected, ResultNotJson) as error:
+        return judge_error(case, error), []
+
+
+def _outcome(flow: Flow[Any, Any], case: Case, status: Any) -> Outcome:
+    return Outcome(name=case.name, flow=flow.meta.name, status=status)

@@ -1,0 +1,209 @@
+"""Makes the input of a flow from the values of `--input`, by the types of the flow.
+
+A value is the first of these that it can be:
+
+1. `-`, for stdin;
+2. the name of an existing file;
+3. `NAME=VALUE`, for a parameter of the flow or a field of its only one: see `named_values`;
+4. JSON;
+5. plain text, if the flow accepts text. Text that looks like the name of a file is refused.
+
+A number, `true` or `false` that the flow refuses is tried as text as well: `2024` fits an `int` and
+a `str`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from holon_actors.cli.errors import InputMissing, InputRejected
+from holon_actors.cli.formats import Document, Format, parse_text, too_large
+from holon_actors.cli.input.documents import is_file, looks_like_file, read_file, read_stdin
+from holon_actors.cli.output.reporting import shortened
+from holon_actors.flows import Flow, FlowInputError, coerce_input
+from holon_actors.flows.inputs import parameters_of
+from holon_actors.flows.json_input import FittedInput, InputTypes
+
+__all__ = ["FlowInput", "data_of", "inline_document"]
+
+_INLINE = "inline input"
+_NUMBER_STARTS = frozenset("-0123456789")
+
+
+class FlowInput:
+    """Reads the input of one flow. Input of more than `limit` bytes is refused."""
+
+    def __init__(self, flow: Flow[Any, Any], limit: int = 0, form: Format | None = None) -> None:
+        self.flow = flow
+        self.types = InputTypes(flow)
+        self.parameters = parameters_of(flow.signature)
+        self._limit = limit
+        self._form = form
+
+    def read(self, source: str) -> tuple[FittedInput, tuple[str, ...]]:
+        """Return the input, and notes on what could be read in two ways. A value that does not fit
+        is returned, too: the flow refuses it.
+
+        Raises InputMissing if a file cannot be read, InputRejected if the input is too large or
+        does not have its format.
+        """
+        return self.fit(self._document(source))
+
+    def fit(self, document: Document) -> tuple[FittedInput, tuple[str, ...]]:
+        """Return the value of a document as input of the flow, and notes."""
+        value, notes = document, document.notes
+        if document.other is not None:
+            if self.misfit(self._argument(document)) is not None:
+                value = document.other if self._accepts(document.other) else document
+            elif document.other_note and self._accepts(document.other):
+                notes = (*notes, document.other_note)
+        if document.cells and any("" in row.values() for row in document.value):
+            value = self._with_empty_cells(value)
+        return self.types.fit(self._argument(value)), notes
+
+    def misfit(self, value: Any) -> FlowInputError | None:
+        """Return the error with which the types of the flow refuse a value, or None."""
+        try:
+            coerce_input(self.flow, self.types.fit(value).value)
+        except FlowInputError as error:
+            return error
+        except Exception as error:  # noqa: BLE001 - of a user's validator; the run will report it
+            return FlowInputError(self.flow.meta.name, None, str(error))
+        return None
+
+    def _accepts(self, document: Document) -> bool:
+        return self.misfit(self._argument(document)) is None
+
+    def _with_empty_cells(self, document: Document) -> Document:
+        """Return the rows with null for empty cells, in columns whose types accept null and refuse
+        empty text.
+        """
+        filled = document
+        nulls, texts = set[Any](), set[Any]()  # columns; in `texts`, those that refuse null, too
+        # A flow that runs for each row reports its columns one by one.
+        while error := self.misfit(self._argument(filled)):
+            details: Any = getattr(error.__cause__, "errors", list)
+            refused = [(each["input"], step) for each in details() for step in each["loc"]]
+            texts |= {step for given, step in refused if given is None and step in nulls}
+            wanted = (nulls | {step for given, step in refused if given == ""}) - texts
+            if wanted == nulls:
+                break
+            nulls = wanted
+            rows = [
+                {name: None if cell == "" and name in nulls else cell for name, cell in row.items()}
+                for row in document.value
+            ]
+            filled = replace(document, value=rows)
+        return filled
+
+    def _argument(self, document: Document) -> Any:
+        """Return the value for the input rule, which would spread a list over several
+        parameters.
+        """
+        several = document.records and self.parameters.shape == "many"
+        return [document.value] if several else document.value
+
+    def _document(self, source: str) -> Document:
+        if not source:
+            raise InputRejected(_INLINE, """empty: give a file, -, JSON or text; '""' is no text""")
+        if source == "-":
+            return read_stdin("input", self._limit, form=self._form, exact=self.types.exact)
+        if is_file(source):
+            return self._file(source)
+        if len(source) > self._limit:
+            raise too_large(_INLINE, self._limit)
+        if looks_like_file(source):
+            return self._missing(source)
+        return inline_document(source, _INLINE, exact=self.types.exact) or self._text(source)
+
+    def _file(self, source: str) -> Document:
+        names = self.parameters.inputs
+        hint = ""
+        if not looks_like_file(source) and names and self._accepts(Document(source)):
+            hint = f"for the text, give --input {names[0]}={source}"
+        try:
+            found = read_file(
+                source, "input file", self._limit, form=self._form, exact=self.types.exact
+            )
+        except InputRejected as error:
+            if not hint:
+                raise
+            raise InputRejected(error.where, f"{error.reason}; {hint}") from error
+        notes = (f"{source!r} is read as a file; {hint}",) if hint else ()
+        return replace(found, notes=(*found.notes, *notes))
+
+    def _missing(self, source: str) -> Document:
+        """Raise the error for a file that is not there, with the way to pass its name as text."""
+        try:
+            return read_file(source, "input file", self._limit)
+        except InputMissing as error:
+            if not self._accepts(Document(source)):
+                raise
+            reason = f"""{error.reason}; for text, write '"{shortened(source)}"'"""
+            raise InputMissing(error.what, error.path, reason) from error
+
+    def _text(self, source: str) -> Document:
+        text = Document(source)
+        if self._accepts(text):
+            if not self._takes_anything():
+                return text
+            return replace(text, notes=(f"{shortened(source)!r} is no file, and read as text",))
+        if source[0] in _NUMBER_STARTS:
+            self._refuse_number(source)
+        return self._missing(source)
+
+    def _refuse_number(self, source: str) -> None:
+        """Raise the error for text that begins like a number, and is neither JSON nor accepted."""
+        try:
+            parse_text(source, _INLINE, "json")
+        except InputRejected as error:
+            misfit = self.misfit(source)
+            why = f"; as text: {misfit.reason}" if misfit else ""
+            raise InputRejected(_INLINE, f"{error.reason}{why}") from error
+
+    def _takes_anything(self) -> bool:
+        """Return whether the first parameter has no type, so that a misspelt name of a file would
+        be accepted as text.
+        """
+        schema = self.flow.input_schema()
+        if self.parameters.shape == "many" and self.parameters.inputs:
+            schema = schema.get("properties", {}).get(self.parameters.inputs[0], {})
+        return not schema
+
+
+def inline_document(text: str, where: str, *, exact: bool) -> Document | None:
+    """Return the JSON value of a text on the command line, or None if it is plain text. A number or
+    truth value has the text as its other reading.
+
+    Raises InputRejected for text that begins like an object, a list or a quoted text, and is not
+    JSON.
+    """
+    if any("\udc80" <= character <= "\udcff" for character in text):
+        raise InputRejected(where, "not UTF-8")
+    only_json = text.lstrip()[:1] in ("{", "[", '"')
+    try:
+        found = parse_text(text, where, "json", exact=exact)
+    except InputRejected:
+        if only_json:
+            raise
+        return None
+    return found if only_json or found.value is None else replace(found, other=Document(text))
+
+
+def data_of(source: str | None, limit: int, form: Format | None) -> Any:
+    """Return the value of `--input` for a flow whose types are not known here, with all digits and
+    bytes: stdin for `-`, a file, JSON or plain text.
+
+    Raises InputMissing and InputRejected.
+    """
+    if source is None:
+        return None
+    if source == "-":
+        return read_stdin("input", limit, form=form, exact=True).value
+    if is_file(source):
+        return read_file(source, "input file", limit, form=form, exact=True).value
+    if looks_like_file(source):
+        raise InputMissing("input file", source, "no such file")
+    found = inline_document(source, _INLINE, exact=True)
+    return source if found is None else found.value

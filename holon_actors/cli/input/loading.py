@@ -1,0 +1,83 @@
+"""Loads the flows that the command line names, and finds the input of runs without `--input`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from inspect import Parameter
+from pathlib import Path
+from typing import Any
+
+from holon_actors.cli.errors import InputRejected
+from holon_actors.cli.output.writing import data_only_stdout
+from holon_actors.flows import Flow, load_flow, load_flows
+
+__all__ = ["input_when_none_given", "load_all", "load_for", "load_one"]
+
+VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+
+
+def load_one(target: str) -> Flow[Any, Any]:
+    """Return the flow that `target` names. Raises FlowLoadError. What its module prints goes to
+    stderr.
+    """
+    with _importing(target):
+        return load_flow(target)
+
+
+def load_all(target: str) -> dict[str, Flow[Any, Any]]:
+    """Return the flow that `target` names, or all flows of the file. Raises FlowLoadError."""
+    with _importing(target):
+        return load_flows(target)
+
+
+def load_for(target: str, names: Sequence[str | None]) -> list[Flow[Any, Any]]:
+    """Return a flow for each name, from the file of `target`. None stands for the flow of `target`.
+
+    Raises FlowLoadError.
+    """
+    source = _source_of(target)
+    found = {name: load_one(f"{source}:{name}" if name else target) for name in set(names)}
+    return [found[name] for name in names]
+
+
+def input_when_none_given(flow: Flow[Any, Any]) -> Any:
+    """Return the input that leaves all parameters at their defaults.
+
+    Raises InputRejected if a parameter has no default.
+    """
+    parameters = [p for p in flow.signature.parameters.values() if p.kind not in VARIADIC]
+    needed = [p.name for p in parameters if p.default is Parameter.empty]
+    if needed:
+        names = ", ".join(needed)
+        raise InputRejected(f"flow {flow.meta.name!r}", f"needs input for {names}: give --input")
+    return parameters[0].default if len(parameters) == 1 else {}
+
+
+@contextmanager
+def _importing(target: str) -> Iterator[None]:
+    """Import modules from the current folder, as `python -m` does, and send what they print to
+    stderr.
+
+    The folder of a flow file comes last. Processes that a flow starts with `multiprocessing` get
+    `sys.path`, and so find the file and its neighbours, as those of a script do.
+    """
+    here = str(Path.cwd())
+    if here not in sys.path:
+        sys.path.insert(0, here)
+    file = Path(_source_of(target))
+    if file.suffix == ".py" and file.is_file():
+        from holon_actors.flows.from_file import root_of  # noqa: PLC0415  # only for files
+
+        root = str(root_of(file.resolve()))
+        if root not in sys.path:
+            sys.path.append(root)
+    with data_only_stdout():
+        yield
+
+
+def _source_of(target: str) -> str:
+    """Return `target` without the name of a flow."""
+    source, colon, name = target.rpartition(":")
+    return source if colon and "/" not in name and not name.endswith(".py") else target

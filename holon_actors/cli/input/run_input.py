@@ -1,0 +1,58 @@
+"""The input of a flow from the command line, with notes on how it was read."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from holon_actors.cli.formats import Format
+from holon_actors.cli.input.arguments import FlowInput
+from holon_actors.cli.input.loading import input_when_none_given
+from holon_actors.cli.input.named_values import read_values
+from holon_actors.cli.output.reporting import note
+from holon_actors.flows import Flow
+from holon_actors.flows.json_input import UnknownKey
+from holon_actors.typed_values.to_json import dump_json
+
+__all__ = ["input_of"]
+
+
+def input_of(
+    flow: Flow[Any, Any],
+    sources: Sequence[str],
+    max_input: int,
+    input_format: Format | None,
+    *,
+    as_json: bool,
+) -> Any:
+    """Return the input that the values of `--input` make. Without any, parameters keep their
+    defaults.
+
+    Raises InputMissing and InputRejected.
+    """
+    if not sources:
+        return input_when_none_given(flow)
+    fitted, notes = read_values(FlowInput(flow, max_input, input_format), sources)
+    _show_notes(notes, as_json)
+    _warn(fitted.unknown_keys, as_json)
+    return fitted.value
+
+
+def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
+    """Tell on stderr how unclear parts of the input were read."""
+    if notes and as_json:
+        click.echo(dump_json({"notes": notes}), err=True)
+    elif notes:
+        for each in notes:
+            note(f"note: {each}")
+
+
+def _warn(unknown: tuple[UnknownKey, ...], as_json: bool) -> None:
+    """Name the keys of the input that no field takes, on stderr."""
+    if unknown and as_json:
+        click.echo(dump_json({"unknown_keys": unknown}), err=True)
+    elif unknown:
+        for key in unknown:
+            note(f"warning: {key}")

@@ -1,0 +1,143 @@
+"""Options that may also stand in a file or in the environment.
+
+The command line counts most, then the environment, then the file of `--config`, which has a table
+for each command. Commands that run until they are ended make their options with `option`.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import click
+
+from holon_actors.cli.errors import InputRejected
+
+__all__ = ["SECRETS", "VARIABLES", "config_option", "option", "strongest"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+# Chosen one by one. For a service called "holon-node" Kubernetes sets HOLON_NODE_PORT, and others
+# that have _PORT_ or end in _SERVICE_HOST. So `--port` has none: HOLON_BIND has the whole endpoint.
+VARIABLES = {
+    "--advertise": "HOLON_ADVERTISE",
+    "--authorized": "HOLON_AUTHORIZED",
+    "--bind": "HOLON_BIND",
+    "--concurrency": "HOLON_CONCURRENCY",
+    "--config": "HOLON_CONFIG",
+    "--data-dir": "HOLON_DATA_DIR",
+    "--discovery": "HOLON_DISCOVERY",
+    "--drain-delay": "HOLON_DRAIN_DELAY",
+    "--drain-timeout": "HOLON_DRAIN_TIMEOUT",
+    "--health": "HOLON_HEALTH",
+    "--heartbeat": "HOLON_HEARTBEAT",
+    "--idempotency-store": "HOLON_IDEMPOTENCY_STORE",
+    "--instance": "HOLON_INSTANCE",
+    "--join": "HOLON_JOIN",
+    "--kafka": "HOLON_KAFKA_BOOTSTRAP",
+    "--kafka-client": "HOLON_KAFKA_CLIENT",
+    "--log-format": "HOLON_LOG_FORMAT",
+    "--log-level": "HOLON_LOG_LEVEL",
+    "--max-concurrency": "HOLON_MAX_CONCURRENCY",
+    "--members": "HOLON_MEMBERS",
+    "--name": "HOLON_NAME",
+    "--redis": "HOLON_REDIS_URL",
+    "--security": "HOLON_SECURITY",
+    "--tokens": "HOLON_TOKENS",
+    "--workers": "HOLON_WORKERS",
+}
+# Values that may contain a password. `NAME_FILE` in the environment names a file that has one.
+SECRETS = frozenset({"--redis", "--tokens", "--discovery", "--idempotency-store"})
+
+_SIZE_MAX = 1_000_000
+
+
+def option(flag: str, *names: str, **settings: Any) -> Callable[[F], F]:
+    """Add an option, as `click.option` does, that may also stand in the environment."""
+    variable = VARIABLES.get(flag)
+    shown = variable is not None
+    return click.option(flag, *names, cls=_Option, envvar=variable, show_envvar=shown, **settings)
+
+
+class _Option(click.Option):
+    """Reads secrets from a file, too."""
+
+    def resolve_envvar_value(self, ctx: click.Context) -> str | None:
+        value = super().resolve_envvar_value(ctx)
+        if SECRETS.isdisjoint(self.opts):
+            return value
+        variable = f"{self.envvar}_FILE"
+        path = os.environ.get(variable)
+        if not path:
+            is_empty = value is None and os.environ.get(str(self.envvar)) == ""
+            # An empty secret must not open a server to everybody.
+            return "" if is_empty and "--tokens" in self.opts else value
+        if value is not None:
+            raise click.UsageError(f"either {self.envvar} or {variable}", ctx)
+        from holon_actors.cli.formats import text_of  # noqa: PLC0415  # rarely needed
+        from holon_actors.cli.input.documents import read_bytes  # noqa: PLC0415  # rarely needed
+
+        return text_of(read_bytes(path, variable, _SIZE_MAX), variable, _SIZE_MAX).strip()
+
+
+def config_option(function: F) -> F:
+    """Add `--config`, a TOML file with options."""
+    return option(
+        "--config",
+        is_eager=True,
+        expose_value=False,
+        callback=_read_config,
+        metavar="FILE",
+        help="Take options from this TOML file: a table for each command.",
+    )(function)
+
+
+def strongest(ctx: click.Context, *names: str) -> list[str]:
+    """Return the parameters from the strongest source, for parameters that exclude each other. The
+    command line comes before the environment, and the environment before the file.
+    """
+    source = click.core.ParameterSource
+    for each in (source.COMMANDLINE, source.ENVIRONMENT, source.DEFAULT_MAP):
+        found = [name for name in names if ctx.get_parameter_source(name) is each]
+        if found:
+            return found
+    return []
+
+
+def _read_config(ctx: click.Context, _parameter: click.Parameter, path: str | None) -> None:
+    """Make the values of a file the defaults of the parameters."""
+    if path is None:
+        return
+    from holon_actors.cli.input.documents import read_file  # noqa: PLC0415  # rarely needed
+    from holon_actors.cli.main import COMMANDS  # noqa: PLC0415  # imports the commands
+
+    document = read_file(path, "the configuration", _SIZE_MAX, form="toml")
+    where = f"the configuration {path!r}"
+    tables = document.value
+    for name, table in tables.items():
+        if name not in COMMANDS:
+            raise InputRejected(where, f"{name!r} is no command, and each table belongs to one")
+        if not isinstance(table, dict):
+            raise InputRejected(where, f"{name!r} is no table: write [{name}]")
+    command = ctx.info_name or ""
+    known = {_key_of(parameter): parameter for parameter in ctx.command.params}
+    values = {}
+    for key, value in tables.get(command, {}).items():
+        parameter = known.get(key.replace("_", "-"))
+        if parameter is None or key == "config":
+            raise InputRejected(where, f"[{command}] has {key!r}, which is no option of it")
+        if isinstance(value, dict):
+            raise InputRejected(where, f"[{command}] has a table for {key!r}, which takes a value")
+        if isinstance(value, list) and not parameter.multiple:
+            value = ",".join(map(str, value))
+        values[parameter.name] = value
+    ctx.default_map = {**(ctx.default_map or {}), **values}
+
+
+def _key_of(parameter: click.Parameter) -> str:
+    """Return what a parameter is called in the file: its flag, or FILE as `file`."""
+    if isinstance(parameter, click.Option):
+        return max(parameter.opts, key=len).lstrip("-")
+    shown = str(parameter.metavar or parameter.name)
+    return shown.partition("[")[0].partition(":")[0].lower()

@@ -1,0 +1,1 @@
+"""Writes what a command prints: results, tables, progress, logs and errors."""

@@ -1,0 +1,91 @@
+"""Jobs of a coordinator as text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.table import table_text
+from holon_actors.distributed import JobDetails, JobInfo, JobTrace, LogLine
+
+__all__ = ["details_text", "job_rows", "log_text", "trace_text"]
+
+_LOG_SHOWN = 10  # lines, with the details of a job
+
+
+def job_rows(jobs: Iterable[JobInfo]) -> Iterator[dict[str, Any]]:
+    """Yield a row for each job."""
+    for job in jobs:
+        yield {
+            "id": job.id,
+            "flow": job.flow,
+            "status": job.status,
+            "tasks": _tasks(job),
+            "priority": job.priority,
+            "retries": job.retries,
+            "accepted": _time(job.accepted_at),
+            "took s": _took_s(job),
+        }
+
+
+def details_text(details: JobDetails) -> str:
+    """Return what is known of a job."""
+    job = details.info
+    lines = [
+        ("id", job.id),
+        ("flow", job.flow),
+        ("status", job.status),
+        ("tasks", _tasks(job)),
+        ("priority", job.priority),
+        ("accepted", _time(job.accepted_at)),
+        ("took", None if job.finished_at is None else f"{_took_s(job)}s"),
+        ("error", job.error or None),
+    ]
+    return "\n".join(
+        [*_lines(lines), trace_text(details.trace), *map(log_text, details.log[-_LOG_SHOWN:])]
+    )
+
+
+def trace_text(trace: JobTrace) -> str:
+    """Return where the time of a job went, with its workers, the slowest first."""
+    lines = [
+        ("queueing", f"{trace.queued_s:.3f}s until a worker had the first task"),
+        ("running", f"{trace.running_s:.3f}s at all workers together"),
+        ("transfer", f"{trace.transfer_s:.3f}s on the way to them and back"),
+        ("retries", f"{trace.retries} tasks that another worker had to take over"),
+    ]
+    rows = [
+        {
+            "worker": share.worker,
+            "tasks": share.tasks,
+            "running s": round(share.running_s, 3),
+            "ms a task": round(1_000 * share.running_s / max(1, share.tasks), 3),
+        }
+        for share in trace.workers
+    ]
+    return "\n".join([*_lines(lines), *([table_text(rows, of="workers")] if rows else [])])
+
+
+def log_text(line: LogLine) -> str:
+    """Return a line that a task has logged."""
+    return printable(f"{_time(line.at)} {line.level} {line.logger} at {line.worker}: {line.text}")
+
+
+def _lines(values: Iterable[tuple[str, Any]]) -> Iterator[str]:
+    for name, value in values:
+        if value is not None:
+            yield f"{name:<10} {printable(str(value))}"
+
+
+def _tasks(job: JobInfo) -> str:
+    return f"{job.done}/{'?' if job.total is None else job.total}"
+
+
+def _took_s(job: JobInfo) -> float | None:
+    return None if job.finished_at is None else round(job.finished_at - job.accepted_at, 3)
+
+
+def _time(seconds: float) -> str:
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S}Z"

@@ -1,0 +1,48 @@
+"""Shows the library's log records on stderr while a command runs: one line each, and tracebacks
+with `--debug`.
+
+If a flow file sets up logging itself, its setup is left alone.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.settings import Settings
+
+__all__ = ["readable_logs"]
+
+LIBRARY = "holon_actors"
+
+
+@contextmanager
+def readable_logs() -> Iterator[None]:
+    """Print the library's warnings and errors as plain lines. For use inside a click command."""
+    logger = logging.getLogger(LIBRARY)
+    settings = click.get_current_context().find_object(Settings) or Settings()
+    if settings.debug or logger.hasHandlers():
+        yield
+        return
+
+    handler = _Lines(logging.WARNING)
+    logger.addHandler(handler)
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+
+
+class _Lines(logging.Handler):
+    """Prints one line per record. Tracebacks are for `--debug`."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        line = f"{record.levelname.lower()}: {record.getMessage()}"
+        if record.exc_info and record.exc_info[1] is not None:
+            error = record.exc_info[1]
+            line += f": {type(error).__name__}: {error}"
+        note(line)

@@ -1,0 +1,73 @@
+"""Draws rows as a text table. `rows.py` converts values to rows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from io import StringIO
+from typing import Any
+
+from rich.box import SIMPLE
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from holon_actors.cli.output.reporting import visible
+from holon_actors.cli.output.rows import Row
+from holon_actors.typed_values.to_json import dump_json
+
+__all__ = ["table_text"]
+
+# The width of tables in files and pipes, where nothing is cut off.
+UNBOUNDED_WIDTH = 10_000
+
+# Digits after the decimal point; numbers below `ROUNDED_FROM` keep all of theirs.
+DIGITS = 6
+ROUNDED_FROM = 1e-3
+
+
+def table_text(
+    rows: Sequence[Row], *, of: str = "rows", title: str | None = None, width: int | None = None
+) -> str:
+    """Return `rows` as a text table. The columns are the keys, in the order of appearance.
+
+    `of` names the rows, such as "actors", for the text that there are none. `width` is the longest
+    line in cells; without it nothing is cut off.
+    """
+    if not rows:
+        return f"(no {of})"
+    names = _columns(rows)
+    table = Table(box=SIMPLE, title=title, title_justify="left", title_style="", pad_edge=False)
+    for name in names:
+        right = all(_is_number(row.get(name)) for row in rows)
+        table.add_column(Text(visible(name)), justify="right" if right else "left")
+    for row in rows:
+        table.add_row(*(Text(_cell(row.get(name))) for name in names))
+
+    text = StringIO()
+    Console(file=text, width=width or UNBOUNDED_WIDTH, color_system=None).print(table)
+    lines = (line.rstrip() for line in text.getvalue().splitlines())
+    return "\n".join(line for line in lines if line)
+
+
+def _columns(rows: Sequence[Row]) -> list[str]:
+    return list(dict.fromkeys(name for row in rows for name in row))
+
+
+def _is_number(value: Any) -> bool:
+    return value is None or (isinstance(value, (int, float)) and not isinstance(value, bool))
+
+
+def _cell(value: Any) -> str:
+    match value:
+        case None:
+            return ""
+        case bool():
+            return "yes" if value else "no"
+        case float():
+            return repr(value if abs(value) < ROUNDED_FROM else round(value, DIGITS))
+        case str():
+            return visible(value)
+        case int():
+            return str(value)
+        case _:
+            return visible(dump_json(value))

@@ -1,0 +1,166 @@
+"""Writes output to stdout, or to a file that appears complete or not at all.
+
+Stdout is for data only. While user code may run, `data_only_stdout` sends everything that this
+process or a child prints to stderr.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Literal
+
+import click
+
+from holon_actors.cli.errors import OutputRejected
+from holon_actors.cli.output.rows import is_table, rows_of
+from holon_actors.typed_values.json_values import escape_bytes, with_marks
+from holon_actors.typed_values.to_json import plain
+
+__all__ = [
+    "Format",
+    "check_writable",
+    "data_only_stdout",
+    "emit",
+    "render",
+    "terminal_width",
+    "write_file",
+]
+
+Format = Literal["auto", "json", "table"]
+
+STDOUT_FD = 1
+STDERR_FD = 2
+
+
+def render(
+    value: Any,
+    form: Format,
+    *,
+    compact: bool = False,
+    terminal_width: int | None = None,
+    keep_bytes: bool = False,
+) -> str:
+    """Return `value` as text. With `auto`, a list of objects becomes a table if stdout is a
+    terminal, so that `terminal_width` is set. With `keep_bytes`, `parse_json` can tell bytes from
+    text again.
+
+    Raises ResultNotJson.
+    """
+    content = plain(value)
+    if form == "table" or (form == "auto" and terminal_width and is_table(content)):
+        from holon_actors.cli.output.table import table_text  # noqa: PLC0415 - rich takes a while
+
+        return table_text(rows_of(content), width=terminal_width)
+    return _json(with_marks(content) if keep_bytes else content, None if compact else 2)
+
+
+def _json(content: Any, indent: int | None) -> str:
+    text = escape_bytes(json.dumps(content, ensure_ascii=False, indent=indent))
+    try:
+        text.encode(sys.stdout.encoding or "utf-8")
+    except UnicodeEncodeError:  # half a surrogate pair, or a stdout that is not UTF-8
+        return escape_bytes(json.dumps(content, indent=indent))
+    return text
+
+
+def terminal_width() -> int | None:
+    """Return the width of the terminal on stdout in cells, or None if stdout is not a terminal."""
+    return shutil.get_terminal_size().columns if sys.stdout.isatty() else None
+
+
+def emit(text: str, output: str | None) -> None:
+    """Write `text` to the file `output`, or to stdout if it is None. Raises OutputRejected."""
+    if output is None:
+        click.echo(text)
+        sys.stdout.flush()
+    else:
+        write_file(output, text + "\n")
+
+
+def check_writable(output: str | None, option: str = "--output") -> None:
+    """Check an output path before the work starts. Raises OutputRejected if it cannot be
+    written.
+    """
+    if output is None:
+        return
+    path = Path(output)
+    if path.is_dir():
+        raise OutputRejected(option, output, "is a directory")
+    if not path.parent.is_dir():
+        raise OutputRejected(option, output, "its folder does not exist")
+    if not os.access(path.parent, os.W_OK):
+        raise OutputRejected(option, output, "its folder is not writable")
+
+
+def write_file(output: str, text: str, option: str = "--output") -> None:
+    """Write a file that appears complete or not at all. Raises OutputRejected."""
+    path = Path(output)
+    # Such as /dev/stdout or a named pipe, which cannot be replaced.
+    if path.exists() and not path.is_file():
+        _write_through(path, text, option)
+        return
+    try:
+        _replace(path.resolve(), text)  # resolved, so that a symbolic link stays one
+    except OSError as error:
+        raise OutputRejected(option, output, (error.strerror or str(error)).lower()) from error
+
+
+def _write_through(path: Path, text: str, option: str) -> None:
+    try:
+        path.write_text(text, encoding="utf-8")
+    except OSError as error:
+        raise OutputRejected(option, str(path), (error.strerror or str(error)).lower()) from error
+
+
+def _replace(path: Path, text: str) -> None:
+    handle, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
+    try:
+        with os.fdopen(handle, "w", encoding="utf-8") as file:
+            file.write(text)
+        Path(temporary).chmod(_mode_for(path))
+        Path(temporary).replace(path)
+    except BaseException:
+        Path(temporary).unlink(missing_ok=True)
+        raise
+
+
+def _mode_for(path: Path) -> int:
+    """Return the file's mode, or the mode that `open` would give a new file."""
+    if path.exists():
+        return path.stat().st_mode & 0o777
+    mask = os.umask(0)
+    os.umask(mask)
+    return 0o666 & ~mask
+
+
+@contextlib.contextmanager
+def data_only_stdout() -> Iterator[None]:
+    """Send everything that is printed to stdout to stderr instead, while the block runs."""
+    sys.stdout.flush()
+    with contextlib.redirect_stdout(sys.stderr), _redirected_descriptor():
+        yield
+
+
+@contextlib.contextmanager
+def _redirected_descriptor() -> Iterator[None]:
+    """Do the same for child processes and C code, which write to the file descriptor."""
+    try:
+        saved = os.dup(STDOUT_FD)
+    except OSError:  # stdout was closed by the caller: nothing to protect
+        yield
+        return
+
+    try:
+        os.dup2(STDERR_FD, STDOUT_FD)
+        yield
+    finally:
+        sys.stderr.flush()
+        os.dup2(saved, STDOUT_FD)
+        os.close(saved)

@@ -1,0 +1,1 @@
+"""What the commands that run a server share: start-up, shutdown and reloading."""

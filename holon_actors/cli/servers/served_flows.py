@@ -1,0 +1,71 @@
+"""The flows of a file under the names that callers use."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Iterator
+from pkgutil import iter_modules
+from typing import Any
+
+from holon_actors.cli.input.loading import load_all, load_one
+from holon_actors.flows import Flow
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.loading_errors import NoFlows
+
+__all__ = ["flow_to_call", "flows_of_packages", "flows_to_serve"]
+
+
+def flows_to_serve(target: str) -> list[Flow[Any, Any]]:
+    """Return the flow that `target` names, or all flows of the file.
+
+    A flow keeps a name that it was given, so that a file can have several versions of it. Others go
+    by their names in the file. Raises FlowLoadError.
+    """
+    found = load_all(target)
+    return [flow if _was_named(flow) else flow.with_meta(name=name) for name, flow in found.items()]
+
+
+def flow_to_call(target: str) -> Flow[Any, Any]:
+    """Return the flow that `target` names, under the name by which servers of its file have it.
+    Raises FlowLoadError.
+    """
+    load_one(target)  # raises an error if there are several
+    return flows_to_serve(target)[0]
+
+
+def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:
+    """Return the flows of packages and of all modules in them, which are imported for it. Raises
+    FlowLoadError.
+    """
+    return [flow for name in names for flow in _flows_in(name)]
+
+
+def _flows_in(package: str) -> list[Flow[Any, Any]]:
+    found, empty = list[Flow[Any, Any]](), None
+    for name in _modules(package):
+        try:
+            found += flows_to_serve(name)
+        except NoFlows as error:
+            empty = empty or error
+    if not found and empty is not None:
+        raise empty
+    return found
+
+
+def _modules(name: str) -> Iterator[str]:
+    """Yield the name of a module and of all modules in it, except `__main__`, which is a program.
+
+    The caller imports each module before it asks for the next name.
+    """
+    yield name
+    for inner in iter_modules(getattr(sys.modules[name], "__path__", ()), f"{name}."):
+        if not inner.name.endswith(".__main__"):
+            yield from _modules(inner.name)
+
+
+def _was_named(flow: Flow[Any, Any]) -> bool:
+    """True if somebody chose the name. Functions and compositions have one by themselves."""
+    by_itself = flow.body.kind
+    if isinstance(flow.body, FunctionBody):
+        by_itself = getattr(flow.body.function, "__name__", by_itself)
+    return flow.meta.name != by_itself

@@ -1,0 +1,229 @@
+"""The common part of commands that run a server until a signal ends the process.
+
+The first SIGTERM or Ctrl-C starts a drain. After the drain the exit code is 0, or 1 if calls had to
+be cancelled. The second signal ends the process at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from dataclasses import dataclass, fields
+from typing import Any, NoReturn, Protocol, TypeVar
+
+import click
+
+from holon_actors.cli.exits import ExitCode
+from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
+from holon_actors.cli.options.configuration import config_option, option
+from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
+from holon_actors.serving.health import HealthServer
+from holon_actors.serving.metrics import systems_of
+
+__all__ = ["SERVING", "ServingOptions", "serve", "serving_options"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+Announce = Callable[[Any, str | None], None]
+LAST_GRACE_S = 1.0
+LEVELS = ("debug", "info", "warning", "error")
+
+_logger = logging.getLogger("holon_actors")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServingOptions:
+    """The values of `serving_options`."""
+
+    health: tuple[str, int] | None = None  # host and port
+    log_level: str = "warning"
+    log_format: str = "text"
+    drain_timeout: float = 30.0
+    traces: str | None = None  # the URL of a collector
+    trace_sample: float = 0.01
+
+
+SERVING = tuple(field.name for field in fields(ServingOptions))
+
+
+class Server(Protocol):
+    """The methods of a server that `serve` uses."""
+
+    @property
+    def ready(self) -> bool: ...
+
+    def metrics(self) -> str: ...
+
+    async def serve_forever(self) -> NoReturn: ...
+
+    async def drain(self, timeout: float) -> int: ...
+
+
+def serving_options(function: F) -> F:
+    """Add `--health`, `--log-level`, `--log-format`, `--drain-timeout`, `--traces`,
+    `--trace-sample` and `--config`. Passed on as the arguments of `ServingOptions`.
+    """
+    options: tuple[Callable[[F], F], ...] = (
+        option(
+            "--health",
+            type=HOST_PORT,
+            metavar="[HOST:]PORT",
+            help="Answer /healthz, /readyz and /metrics here: at a port of loopback, or for probes "
+            "from elsewhere at 0.0.0.0:PORT. No keys are needed to read them.",
+        ),
+        option("--log-level", type=click.Choice(LEVELS), default="warning", show_default=True),
+        option(
+            "--log-format", type=click.Choice(("text", "json")), default="text", show_default=True
+        ),
+        option(
+            "--drain-timeout",
+            type=DURATION,
+            default="30s",
+            show_default=True,
+            metavar="DURATION",
+            help="How long calls may go on after SIGTERM.",
+        ),
+        option(
+            "--traces",
+            metavar="URL",
+            help="Send traces to the OTLP collector at this URL, such as http://127.0.0.1:4318.",
+        ),
+        option(
+            "--trace-sample",
+            type=click.FloatRange(0, 1),
+            default=0.01,
+            show_default=True,
+            metavar="SHARE",
+            help="The share of traces that are recorded, from 0 to 1.",
+        ),
+        config_option,
+        json_option,
+        debug_option,
+    )
+    for add in reversed(options):
+        function = add(function)
+    return function
+
+
+def serve(
+    make: Callable[[], AbstractAsyncContextManager[Server]],
+    options: ServingOptions,
+    announce: Announce,
+) -> None:
+    """Run a server until a signal comes, and exit with the right code. `announce(server, health)`
+    prints that the server has started. `health` is the URL of the health pages, or None.
+    """
+    with _logging(options):
+        abandoned = run_interruptible(_serve(make, options, announce), "draining")
+    if abandoned:
+        click.get_current_context().exit(ExitCode.FAILED)
+
+
+async def _serve(
+    make: Callable[[], AbstractAsyncContextManager[Server]],
+    options: ServingOptions,
+    announce: Announce,
+) -> int:
+    async with (
+        make() as server,
+        _traces(server, options),
+        _health(server, options.health) as health,
+    ):
+        announce(server, health)
+        try:
+            await server.serve_forever()
+        except asyncio.CancelledError:
+            task = asyncio.current_task()
+            assert task is not None
+            task.uncancel()  # the signal asks for a drain
+        abandoned = await server.drain(options.drain_timeout)
+        if abandoned:
+            _logger.warning("calls that had to be cancelled: %d", abandoned)
+    await _end_tasks()
+    return abandoned
+
+
+async def _end_tasks() -> None:
+    """Exit if there are flows that ignore their cancellation: the event loop would wait for them
+    without end.
+    """
+    left = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in left:
+        task.cancel()
+    if left and (await asyncio.wait(left, timeout=LAST_GRACE_S))[1]:
+        _logger.error("a flow ignores that it was cancelled, and is ended with the process")
+        kill_and_exit(ExitCode.FAILED)
+
+
+@asynccontextmanager
+async def _traces(server: Server, options: ServingOptions) -> AsyncIterator[None]:
+    """Send the traces of a server to a collector during the block, if they are wanted."""
+    systems = systems_of(server)
+    if options.traces is None or not systems:
+        yield
+        return
+    from holon_actors.viz import TraceRecorder  # noqa: PLC0415  # rarely wanted
+
+    recorder = TraceRecorder(*systems, sample=options.trace_sample, otlp=options.traces)
+    recorder.start()
+    try:
+        yield
+    finally:
+        await asyncio.to_thread(recorder.stop)
+
+
+@asynccontextmanager
+async def _health(server: Server, address: tuple[str, int] | None) -> AsyncIterator[str | None]:
+    """Serve the health pages during the block. Yields their URL."""
+    if address is None:
+        yield None
+        return
+    host, port = address
+    health = HealthServer(port, host=host, ready=lambda: server.ready, metrics=server.metrics)
+    health.start()
+    try:
+        yield health.url
+    finally:
+        health.close()
+
+
+@contextmanager
+def _logging(options: ServingOptions) -> Iterator[None]:
+    """Log to stderr, unless the flow file has set up logging by itself."""
+    root = logging.getLogger()
+    if root.handlers:
+        yield
+        return
+    handler = logging.StreamHandler()
+    json_wanted = options.log_format == "json"
+    handler.setFormatter(_JsonLines() if json_wanted else logging.Formatter(_TEXT_FORMAT))
+    level = root.level
+    root.setLevel(options.log_level.upper())
+    root.addHandler(handler)
+    try:
+        yield
+    finally:
+        root.removeHandler(handler)
+        root.setLevel(level)
+
+
+_TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+
+
+class _JsonLines(logging.Formatter):
+    """Formats log records as JSON Lines, with the time in UTC."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        at = time.gmtime(record.created)
+        line = {
+            "time": f"{time.strftime('%Y-%m-%dT%H:%M:%S', at)}.{int(record.msecs):03d}Z",
+            "level": record.levelname.lower(),
+            "logger": record.name,
+            "message": record.getMessage(),
+        }
+        if record.exc_info:
+            line["traceback"] = self.formatException(record.exc_info)
+        return json.dumps(line, ensure_ascii=False)

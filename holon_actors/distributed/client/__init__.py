@@ -1,0 +1,1 @@
+"""The client of a coordinator: submits jobs and reads their results."""

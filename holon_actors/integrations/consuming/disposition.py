@@ -1,0 +1,54 @@
+"""Decides what becomes of a message that a flow has run on, whichever broker it came from."""
+
+from __future__ import annotations
+
+import traceback
+from dataclasses import dataclass
+from typing import Literal
+
+from holon_actors.serving import Answer, Code
+from holon_actors.util.backoff import jittered_backoff_s
+from holon_actors.util.random_source import UniformSource
+
+__all__ = ["Disposition", "disposition_of", "pause_s"]
+
+Verdict = Literal["done", "again", "dead"]
+FIRST_PAUSE_S = 0.2
+PAUSE_MAX_S = 30.0
+STACK_MAX = 8_000  # characters: the last ones, which have the flow's own code
+
+
+@dataclass(frozen=True, slots=True)
+class Disposition:
+    """What to do with a message: it is done, tried again, or a dead letter for `reason`."""
+
+    verdict: Verdict
+    reason: str = ""
+    counts: bool = True  # as one of its attempts
+    stack: str = ""  # where the flow has failed
+
+
+def disposition_of(answer: Answer, attempts: int, attempts_max: int) -> Disposition:
+    """Return what becomes of a message after so many attempts, this one included."""
+    match answer.code:
+        case Code.OK:
+            return Disposition("done")
+        case Code.OVERLOADED | Code.DRAINING | Code.CANCELLED | Code.KEY_IN_USE:
+            return Disposition("again", counts=False)  # the flow has not run, or was not let finish
+        case Code.INVALID_INPUT | Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:
+            return Disposition("dead", reason_of(answer))
+    if attempts < attempts_max:
+        return Disposition("again", reason_of(answer))
+    lines = [] if answer.error is None else traceback.format_exception(answer.error)
+    return Disposition("dead", reason_of(answer), stack="".join(lines)[-STACK_MAX:])
+
+
+def reason_of(answer: Answer) -> str:
+    """Return a line about an error, for the letter."""
+    error = answer.error
+    return answer.code.value if error is None else f"{type(error).__name__}: {error}"
+
+
+def pause_s(attempts: int, rng: UniformSource) -> float:
+    """Return how long to wait before the next attempt. It doubles, less a random part."""
+    return jittered_backoff_s(attempts, FIRST_PAUSE_S, PAUSE_MAX_S, rng)

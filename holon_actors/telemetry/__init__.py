@@ -1,0 +1,1 @@
+"""Metric values and spans, which every layer records. `holon_actors.viz` exports them."""

@@ -1,0 +1,214 @@
+"""Records spans: what a part of a program did within a trace, and how long it took.
+
+An actor system whose traces somebody wants has a `Tracer`, and otherwise None. Every part that
+makes spans looks there, and at `current_trace`, which says to which trace the running code belongs.
+
+Whether a trace is recorded is decided where it begins. All that it causes then is recorded too,
+also on other hosts, which learn of the decision with the context.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from types import MappingProxyType
+from typing import Literal, TypeAlias
+
+from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.util.random_source import RandomSource
+from holon_actors.util.wire_names import wire_named
+
+__all__ = ["Attributes", "SpanKind", "SpanRecord", "Tracer", "current_tracer", "hop"]
+
+# A run of a flow's node; a message in its handler; a call that came in, and one that went out.
+Attributes: TypeAlias = Mapping[str, str | int | float]
+SpanKind: TypeAlias = Literal["node", "message", "served", "call"]
+
+# With a sample, messages that are recorded in a second, and those of one trace. What is beyond them
+# goes on without a trace.
+MESSAGES_MAX = 2_000
+MESSAGES_PER_TRACE = 500
+_NONE: Attributes = MappingProxyType({})
+_PAUSE = 10_000  # messages until the next look, if there were too many
+_TURN = 64  # messages that an actor handles in one turn, at most
+
+
+@wire_named("holon_actors.tracer.SpanRecord")
+@dataclass(slots=True)  # not frozen, as one is made for each span, and that takes longer
+class SpanRecord:
+    """A span that has ended. Times are seconds since 1970."""
+
+    trace_id: str
+    span_id: str
+    parent_id: str  # "" at the beginning of a trace
+    name: str
+    kind: SpanKind
+    system: str  # the name of the actor system
+    start: float
+    end: float
+    error: str = ""
+    attributes: Attributes = field(default_factory=dict)
+
+    @property
+    def duration(self) -> float:
+        """The seconds from the start to the end."""
+        return self.end - self.start
+
+
+class Tracer:
+    """Decides which traces are recorded, and gives spans that have ended to `finished`. That may be
+    called on any thread, and must not block.
+
+    `sample` is the share of traces to record, from 0 to 1. `clock` returns seconds, and `wall`
+    is the time of day, in seconds since 1970.
+    """
+
+    __slots__ = (
+        "_messages",
+        "_origin_s",
+        "_period_ends",
+        "_recorded",
+        "_scale",
+        "clock",
+        "finished",
+        "labels",
+        "left",
+        "rng",
+        "sample",
+        "system",
+    )
+
+    def __init__(
+        self,
+        system: str,
+        sample: float,
+        finished: Callable[[SpanRecord], object],
+        *,
+        rng: RandomSource,
+        clock: Callable[[], float],
+        wall: float,
+    ) -> None:
+        self.system = system
+        self.sample = sample
+        self.finished = finished
+        self.rng = rng
+        self.clock = clock
+        # Name and attributes of the spans of messages, by actor and class of the message.
+        self.labels: dict[tuple[int, type], tuple[str, Attributes]] = {}
+        self._origin_s = wall - clock()
+        # Of the current second: messages that were recorded, in all and by trace.
+        self._period_ends = 0.0
+        self._recorded = 0
+        self._messages: dict[str, int] = {}
+        # Messages until the next one that begins a trace. They are counted a turn at a time, so it
+        # may fall below 0, and the next gap is that much shorter.
+        self.left: float = math.inf if sample <= 0 else 0
+        self._scale = 0.0 if not 0 < sample < 1 else 1 / math.log(1 - sample)
+
+    def begin(self) -> TraceContext | None:
+        """Return the first span of a new trace, and draw which message begins the next one: as if
+        for each message it was drawn whether to record it. Returns None if this second has had
+        enough.
+        """
+        if self.sample >= 1:
+            return TraceContext.begin(self.rng)
+        if not self._has_room():
+            self.left = _PAUSE
+            return None
+        # `random` may return 0, but not 1.
+        gap = int(math.log(1.0 - self.rng.random()) * self._scale)
+        self.left = max(-_TURN, self.left) + gap
+        return TraceContext.begin(self.rng)
+
+    def admits(self, trace: TraceContext) -> bool:
+        """Return whether to record another message of a trace. Actors that answer each other for
+        ever would make a trace without end, and to record a message takes longer than to handle it.
+        """
+        if self.sample >= 1:
+            return True
+        if not self._has_room():
+            return False
+        count = self._messages[trace.trace_id] = self._messages.get(trace.trace_id, 0) + 1
+        return count <= MESSAGES_PER_TRACE
+
+    def _has_room(self) -> bool:
+        now = self.clock()
+        if now >= self._period_ends:
+            self._period_ends = now + 1.0
+            self._recorded = 0
+            self._messages.clear()
+        self._recorded += 1
+        return self._recorded <= MESSAGES_MAX
+
+    def draw(self) -> TraceContext:
+        """Return a new trace, which is recorded or not."""
+        begun = TraceContext.begin(self.rng)
+        begun.sampled = self.rng.random() < self.sample
+        return begun
+
+    def record(
+        self,
+        context: TraceContext,
+        parent_id: str,
+        name: str,
+        kind: SpanKind,
+        began: float,
+        error: BaseException | str | None = None,
+        attributes: Attributes = _NONE,
+        ended: float | None = None,
+    ) -> None:
+        """Record the span `context`, which ends now or at `ended`. Times are those of `clock`."""
+        if isinstance(error, BaseException):
+            error = f"{type(error).__name__}: {error}"
+        end = self.clock() if ended is None else ended
+        origin_s = self._origin_s
+        self.finished(
+            SpanRecord(
+                context.trace_id,
+                context.span_id,
+                parent_id,
+                name,
+                kind,
+                self.system,
+                origin_s + began,
+                origin_s + end,
+                error or "",
+                attributes,
+            )
+        )
+
+
+# For code that has no actor system at hand, such as a client of HTTP in a flow.
+current_tracer: ContextVar[Tracer | None] = ContextVar("holon_tracer", default=None)
+
+
+def hop(name: str, attributes: Attributes = _NONE) -> AbstractContextManager[object]:
+    """Record a call to another host during the block. `current_trace` then is what to send along.
+    Outside of a trace that is recorded here this does nothing.
+    """
+    above, tracer = current_trace.get(), current_tracer.get()
+    if above is None or tracer is None or not above.sampled:
+        return _NO_HOP
+    return _hop(name, attributes, above, tracer)
+
+
+_NO_HOP = nullcontext()
+
+
+@contextmanager
+def _hop(name: str, attributes: Attributes, above: TraceContext, tracer: Tracer) -> Iterator[None]:
+    own = above.child(tracer.rng)
+    token = current_trace.set(own)
+    began = tracer.clock()
+    error: BaseException | None = None
+    try:
+        yield
+    except BaseException as raised:
+        error = raised
+        raise
+    finally:
+        current_trace.reset(token)
+        tracer.record(own, above.span_id, name, "call", began, error, attributes)
