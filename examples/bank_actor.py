@@ -1,4 +1,4 @@
-"""An actor keeps state and takes one message at a time.
+"""An actor holds state and handles one message at a time.
 
 python examples/bank_actor.py
 """
@@ -15,7 +15,7 @@ class Deposit:
 
 @message
 class Balance(Request[int]):
-    """Asked for, it is answered with an int."""
+    """Request the balance. The reply is an int."""
 
 
 class Account(Actor):
@@ -28,7 +28,7 @@ class Account(Actor):
                 self.balance += amount
                 return None
             case Balance():
-                return self.balance  # the answer, when the message was an ask
+                return self.balance  # the reply, if the message was an ask
 
 
 async def main() -> None:

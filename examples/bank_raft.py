@@ -2,9 +2,9 @@
 
     python examples/bank_raft.py
 
-Starts three members of a Raft group and moves money between accounts all the time. Meanwhile it
-kills each member in turn, the one that leads among them, starts it again, and then kills all three
-at once. No money is lost, and every transfer has happened exactly once.
+The program starts three members of a Raft group and continuously transfers money between accounts.
+Meanwhile it kills and restarts each member in turn, including the leader, and then all three at
+once. No money is lost, and every transfer is applied exactly once.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ class Transfer:
 
 
 class Bank(StateMachine):
-    """What all three members have: they apply the same commands in the same order."""
+    """The replicated state. All three members apply the same commands in the same order."""
 
     def __init__(self):
         self.accounts = dict.fromkeys(ACCOUNTS, OPENING)
@@ -72,15 +72,15 @@ class Member:
         self.start()
 
     def start(self):
-        self.process = subprocess.Popen(self.command)  # noqa: S603  # our own
+        self.process = subprocess.Popen(self.command)  # noqa: S603  # runs this script
 
     def kill(self):
-        self.process.kill()  # SIGKILL: it has no time to say or save anything
+        self.process.kill()  # SIGKILL: the process cannot notify its peers or save anything
         self.process.wait()
 
 
 class Tellers:
-    """Move money all the time, several at once, and count what the bank has confirmed."""
+    """Run transfers concurrently, and count those that the bank has confirmed."""
 
     def __init__(self, client):
         self.client = client
@@ -121,7 +121,7 @@ async def run(members, processes):
 async def make_trouble(tellers, processes):
     await tellers.wait_confirmed(300)
     print(f"{tellers.confirmed} transfers are confirmed")
-    for name, process in processes.items():  # one of them leads
+    for name, process in processes.items():  # one of them is the leader
         process.kill()
         await tellers.wait_confirmed(200)
         print(f"{name} was killed: no transfer took longer than {tellers.longest_s:.1f} s")
@@ -150,7 +150,7 @@ def free_endpoints(names):
 
 
 def main():
-    logging.basicConfig(level=logging.ERROR)  # that links break is the point here
+    logging.basicConfig(level=logging.ERROR)  # broken links are expected here
     if len(sys.argv) > 1:
         name, members, folder = sys.argv[1:]
         asyncio.run(be_member(name, json.loads(members), folder))

@@ -1,4 +1,4 @@
-"""An engine runs flows on supervised actors: with a time limit, and again when they fail.
+"""An engine runs flows on supervised actors, with timeouts and retries.
 
 python examples/engine_hello.py
 """
@@ -17,7 +17,7 @@ async def main() -> None:
     async with Engine(max_concurrency=4, error_recovery=ErrorRecovery(max_retries=3)) as engine:
         print(await engine.execute(add, (5, 3)))  # 8
 
-        execution = engine.submit(add, {"x": 5, "y": "3"}, timeout=5.0)  # "3" fits an int
+        execution = engine.submit(add, {"x": 5, "y": "3"}, timeout=5.0)  # "3" is coerced to int
         print(await execution, execution.status)  # 8 succeeded
 
 

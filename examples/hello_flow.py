@@ -1,4 +1,4 @@
-"""A flow is a typed function that composes.
+"""A flow is a typed function that you can compose with other functions.
 
 holon run examples/hello_flow.py --input '"Hello, Holon World"'
 """

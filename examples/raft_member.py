@@ -1,8 +1,8 @@
-"""One of three members that keep a key-value store together. Start each in a terminal of its own:
+"""One of three members of a replicated key-value store. Start each in its own terminal:
 
 python examples/raft_member.py a
 
-A member that is added later begins with nothing, and has an address of its own:
+A member that you add later starts with no data, and needs its own address:
 
 python examples/raft_member.py d --join tcp://127.0.0.1:7504
 """
@@ -34,7 +34,7 @@ async def serve(name: str, members: dict[str, str], join: bool) -> None:
 
 
 def main() -> None:
-    """Serve as the member that the command line names."""
+    """Run the member that is named on the command line."""
     match sys.argv[1:]:
         case [name] if name in MEMBERS:
             member = serve(name, MEMBERS, join=False)

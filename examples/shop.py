@@ -1,4 +1,4 @@
-"""A shop that is busy and has a few troubles, to look at with `holon dashboard`.
+"""A busy shop with a few deliberate faults, which you can inspect with `holon dashboard`.
 
 python examples/shop.py &
 holon dashboard shop
@@ -15,7 +15,7 @@ log = logging.getLogger("shop")
 
 
 class Till(Actor):
-    """Takes money, and breaks down now and then."""
+    """Accepts payments, and fails occasionally."""
 
     def receive(self, message, sender):
         if message == "foreign coin":
@@ -23,7 +23,7 @@ class Till(Actor):
 
 
 class Tills(Actor):
-    """Has a till for each queue."""
+    """Supervises one till for each queue."""
 
     def __init__(self):
         self.tills = cycle([self.spawn(Till, name=f"till-{number}") for number in range(1, 9)])
@@ -33,7 +33,7 @@ class Tills(Actor):
 
 
 class Mailer(Actor):
-    """Waits for a mail server that never answers."""
+    """Waits for a mail server that never responds."""
 
     async def receive(self, message, sender):
         await asyncio.Event().wait()

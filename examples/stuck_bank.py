@@ -1,4 +1,4 @@
-"""A bank with an account that is paid into all the time, and a mailer that is stuck."""
+"""A bank with an account that receives constant deposits, and a mailer that is stuck."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Three processes that keep one number; `docs/raft.md` explains it."""
+"""A counter that is replicated across three processes. See `docs/raft.md`."""
 
 import asyncio
 import logging

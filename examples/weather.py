@@ -1,4 +1,4 @@
-"""Years of Seattle weather, fetched over a bad line, checked, and summed up side by side.
+"""Fetch years of Seattle weather over a flaky connection, then validate and summarise each year.
 
 holon run examples/weather.py --input examples/data/years.json --format table --trace
 """
@@ -23,7 +23,7 @@ class Day:
 
 
 class Archive:
-    """A weather archive at the end of a bad line: the first request for a year is always lost."""
+    """A weather archive with a flaky connection: the first request for each year always fails."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -1,7 +1,7 @@
-"""Write the logs of a busy web server: 40 files, 2 million requests. The same each time.
+"""Generate reproducible logs of a busy web server: 40 files with 2 million requests in total.
 
 python examples/cluster/make_logs.py logs
-python examples/cluster/make_logs.py logs 400  # files
+python examples/cluster/make_logs.py logs 400  # the number of files
 """
 
 import random

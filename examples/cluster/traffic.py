@@ -1,4 +1,4 @@
-"""Which pages of a web server are slow? Reads the files that `make_logs.py` writes.
+"""Find the slow pages of a web server in the logs that `make_logs.py` writes.
 
 python examples/cluster/traffic.py logs                        # in this process
 python examples/cluster/traffic.py logs tcp://127.0.0.1:7400   # on the workers of a coordinator
@@ -14,12 +14,12 @@ from pathlib import Path
 from holon_actors import flow
 from holon_actors.distributed import Coordinator, CoordinatorClient
 
-STEP_MS = 10  # of the histograms
+STEP_MS = 10  # the width of a histogram bucket
 
 
 @flow(pure=True)
 def histograms(file: str) -> dict[str, dict[int, int]]:
-    """Count the requests of a log by path, and by how long they took."""
+    """Count the requests in a log file by path and latency."""
     found: dict[str, Counter[int]] = {}
     with Path(file).open() as log:
         for line in log:
@@ -49,7 +49,7 @@ async def main(files: list[str], where: str = "") -> None:
 
 
 def within(counts: Counter[int], share: float) -> int:
-    """Return the time in which this share of the requests was answered."""
+    """Return the latency in milliseconds at the quantile `share`."""
     left = share * counts.total()
     for step in sorted(counts):
         left -= counts[step]

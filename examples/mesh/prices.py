@@ -1,4 +1,4 @@
-"""The service `prices`."""
+"""The `prices` service."""
 
 from holon_actors import flow
 

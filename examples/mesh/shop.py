@@ -1,4 +1,4 @@
-"""The service `shop`, which asks `prices`."""
+"""The `shop` service, which calls `prices`."""
 
 import asyncio
 

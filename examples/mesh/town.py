@@ -1,4 +1,4 @@
-"""Two services in three processes. One of the two that serve prices is killed while orders come.
+"""Run two services in three processes, and kill one of the two `prices` nodes under load.
 
 python examples/mesh/town.py
 """
@@ -17,7 +17,7 @@ COMMAND = "from holon_actors.cli.main import main; main()"
 
 
 async def serve(stack: AsyncExitStack, file: str, *options: str) -> tuple[Process, str]:
-    """Start `holon node`, and return its address once it takes calls. It ends with the stack."""
+    """Start `holon node` and return its address once it is ready. Closing `stack` stops it."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", COMMAND, "node", HERE / file, "--port", "0", "--json", *options),
         stdout=PIPE,

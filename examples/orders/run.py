@@ -1,8 +1,8 @@
-"""Run the shop: `python examples/orders/run.py`, and `kill.py` beside it to disturb it.
+"""Run the shop with `python examples/orders/run.py`. Run `kill.py` alongside to inject crashes.
 
-Each part is a process that is started again when it ends. Without HOLON_REDIS_URL and
-HOLON_KAFKA_BOOTSTRAP in the environment, `make services` starts the two servers. Orders are placed
-until all have come, 100 by default: `run.py 1000` takes longer.
+Each component is a process that is restarted when it exits. Unless you set HOLON_REDIS_URL and
+HOLON_KAFKA_BOOTSTRAP, the script starts Redis and Kafka with `make services`. It places 100 orders
+by default and waits for all receipts. For a longer run, pass a number: `run.py 1000`.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ def free_port() -> str:
 
 @asynccontextmanager
 async def services():
-    """Start a Redis and a Kafka, unless the environment has their addresses."""
+    """Start Redis and Kafka, unless their addresses are set in the environment."""
     if {"HOLON_REDIS_URL", "HOLON_KAFKA_BOOTSTRAP"} <= os.environ.keys():
         yield
         return
@@ -51,7 +51,7 @@ async def services():
 
 
 async def keep_running(name: str, arguments: list[str], pids: dict[str, int]) -> None:
-    """Start a part again whenever it has ended."""
+    """Run a component, and restart it whenever it exits."""
     while True:
         process = await asyncio.create_subprocess_exec(*HOLON, *arguments, stdout=DEVNULL)
         pids[name] = process.pid
@@ -76,7 +76,7 @@ async def place(shop: HttpClient, desk: GrpcClient, number: int) -> float:
             if (total := await desk.call("receipt", name)) is not None:
                 return total
         except GrpcCallError:
-            pass  # the desk starts again
+            pass  # the desk is restarting
         await asyncio.sleep(0.05)
 
 

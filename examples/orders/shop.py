@@ -1,6 +1,6 @@
-"""The parts of a shop: orders come in over HTTP, go through Kafka, and receipts leave over gRPC.
+"""A shop that accepts orders over HTTP, bills them through Kafka, and serves receipts over gRPC.
 
-`run.py` starts each part in processes of its own.
+`run.py` runs each component in separate processes.
 """
 
 import asyncio
@@ -18,12 +18,12 @@ REDIS = os.environ["HOLON_REDIS_URL"]
 KAFKA = os.environ["HOLON_KAFKA_BOOTSTRAP"]
 
 
-redis = Redis.from_url(REDIS, decode_responses=True)  # it connects when it is used
+redis = Redis.from_url(REDIS, decode_responses=True)  # connects on first use
 
 
 @flow(idempotent=True)
 async def order(name: str, item: str, quantity: int = 1) -> str:
-    """Take an order. Once this returns, Kafka has it."""
+    """Accept an order. When this returns, the order is stored in Kafka."""
     value = json.dumps({"name": name, "item": item, "quantity": quantity}).encode()
     async with AIOKafkaProducer(bootstrap_servers=KAFKA) as producer:
         await producer.send_and_wait("orders", value, key=name.encode())
@@ -31,7 +31,7 @@ async def order(name: str, item: str, quantity: int = 1) -> str:
 
 
 async def look_up(item: str) -> float:
-    """Return a price, which takes a while. Redis keeps it for all processes."""
+    """Look up a price. This is slow, so Redis caches the result for all processes."""
     await asyncio.sleep(0.1)
     return PRICES[item]
 
@@ -41,12 +41,12 @@ price = RedisCache(url=REDIS, ttl=60.0).wrap(flow(look_up, pure=True))
 
 @flow
 async def bill(name: str, item: str, quantity: int) -> None:
-    """Work out what an order costs. If it runs twice, the receipt is the same."""
+    """Compute the total of an order. Running this twice produces the same receipt."""
     await redis.set(f"receipt:{name}", quantity * await price(item))
 
 
 @flow
 async def receipt(name: str) -> float | None:
-    """Return what an order costs, or None if that is not known yet."""
+    """Return the total of an order, or None if it has not been billed yet."""
     found = await redis.get(f"receipt:{name}")
     return None if found is None else float(found)

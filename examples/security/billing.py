@@ -1,4 +1,4 @@
-"""A peer of `orders.py`, with a key of its own."""
+"""A peer of `orders.py` that has its own key."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""A node that only peers with known keys may talk to; `docs/security.md` makes the keys."""
+"""A node that accepts only peers with known keys. See `docs/security.md` to create the keys."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Flows for a shop, to serve over HTTP, gRPC and the mesh at once:
+"""Flows for a shop, which you can serve over HTTP, gRPC and the mesh at the same time:
 
 holon serve examples/serving/prices.py --http 3000 --grpc 3001 --mesh 3002
 """
@@ -13,7 +13,7 @@ PRICES = {"tea": 3.5, "coffee": 4.0, "cake": 5.25}
 
 @dataclass
 class Line:
-    """So many of one thing."""
+    """One line of an order: an item and its quantity."""
 
     name: str
     quantity: int = 1
@@ -21,19 +21,19 @@ class Line:
 
 @flow(pure=True)
 def price(name: str, quantity: int = 1) -> float:
-    """Say what something costs."""
+    """Return the price of an item."""
     return PRICES.get(name, 0.0) * quantity
 
 
 @flow(pure=True)
 def total(lines: list[Line]) -> float:
-    """Add up an order."""
+    """Return the total of an order."""
     return sum(price(line.name, line.quantity) for line in lines)
 
 
 @flow
 def menu(below: float = 100.0) -> Iterator[str]:
-    """List what costs less."""
+    """List the items that cost less than `below`."""
     for name, each in PRICES.items():
         if each < below:
             yield name

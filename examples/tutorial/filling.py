@@ -1,4 +1,4 @@
-"""Step 3: an engine reads many files, some at a time, and fills the index.
+"""Step 3: an engine reads many files concurrently and fills the index.
 
 python examples/tutorial/filling.py
 """
@@ -17,7 +17,7 @@ read_words = flow(flow(Path.read_text) | words, name="read_words")
 
 
 async def fill(index: ActorRef, texts: list[Path]) -> None:
-    """Add the words of all texts."""
+    """Add the words of all texts to the index."""
     recovery = ErrorRecovery(max_retries=2, retry_on=OSError)
     async with Engine(max_concurrency=8, error_recovery=recovery) as engine:
         running = {path: engine.submit(read_words, path, timeout=10.0) for path in texts}

@@ -1,4 +1,4 @@
-"""Step 2: a pool of actors that knows which documents have which word.
+"""Step 2: a pool of actors that tracks which documents contain which word.
 
 python examples/tutorial/index.py
 """
@@ -12,7 +12,7 @@ from holon_actors import Actor, ActorRef, ActorSystem, Request, message
 
 @message
 class Add(Request[int]):
-    """The answer is how many documents have the word now."""
+    """Add a word. The reply is the number of documents that contain it."""
 
     word: str
     document: str
@@ -24,7 +24,7 @@ class Find(Request[list[str]]):
 
 
 class Shard(Actor):
-    """Keeps a share of the words."""
+    """Holds one partition of the index."""
 
     def __init__(self) -> None:
         self.documents: dict[str, set[str]] = {}
@@ -42,7 +42,7 @@ class Shard(Actor):
 
 
 def spawn_index(system: ActorSystem) -> ActorRef:
-    """Four shards behind one reference; a word always goes to the same one."""
+    """Spawn four shards behind one reference. Each word is always routed to the same shard."""
     return system.spawn_pool(
         Shard, size=4, routing="consistent-hash", key=lambda message: message.word, name="index"
     )

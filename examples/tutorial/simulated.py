@@ -1,4 +1,4 @@
-"""Step 5: the same actors on two simulated nodes, with a bad network, under 50 seeds.
+"""Step 5: the same actors on two simulated nodes, tested with network faults and 50 seeds.
 
 python examples/tutorial/simulated.py
 """
@@ -11,7 +11,7 @@ from holon_actors.testing import FaultPlan, Simulation, explore
 
 
 async def scenario(sim: Simulation) -> None:
-    """Two writers at the same time; afterwards each word is found in both documents."""
+    """Run two writers concurrently, then check that each word is found in both documents."""
     index = sim.node("reader").ref(spawn_index(sim.node("library")).address)
 
     async def write(document: str) -> None:
