@@ -1,4 +1,4 @@
-"""`docs/raft.md` and `docs/raft-operation.md` say what there is."""
+"""`docs/raft.md` and `docs/raft-operation.md` match the code."""
 
 import re
 from dataclasses import fields
@@ -16,13 +16,16 @@ from tests.examples.pages import REPOSITORY
 
 IN_USE = (REPOSITORY / "docs" / "raft.md").read_text()
 IN_OPERATION = (REPOSITORY / "docs" / "raft-operation.md").read_text()
-_ROW = re.compile(r"^\| `(\w+)` \| ([^|]+) \|", re.MULTILINE)
+_SETTING = re.compile(r"^- `(\w+)` \((.+?)\): ", re.MULTILINE)
 _UNITS = {"KiB": 1 << 10, "MiB": 1 << 20}
 
 
-def rows_of(settings):
-    section = IN_OPERATION.split(f"| `{settings.__name__}` | default |")[1].split("\n\n")[0]
-    return dict(_ROW.findall(section))
+def section_of(page, heading):
+    return page.split(f"# {heading}\n")[1].split("\n#")[0]
+
+
+def defaults_of(settings):
+    return dict(_SETTING.findall(section_of(IN_OPERATION, settings.__name__)))
 
 
 def number(text):
@@ -32,10 +35,10 @@ def number(text):
 
 @pytest.mark.parametrize("settings", [RaftSettings, CoreSettings])
 def test_every_setting_is_in_the_page_with_its_default(settings):
-    rows = rows_of(settings)
-    assert list(rows) == [field.name for field in fields(settings)]
+    defaults = defaults_of(settings)
+    assert list(defaults) == [field.name for field in fields(settings)]
     for name, value in vars(settings()).items():
-        shown = rows[name].strip()
+        shown = defaults[name]
         if isinstance(value, bool):
             assert shown == str(value), name
         elif isinstance(value, (int, float)):
@@ -49,8 +52,7 @@ def test_the_formats_of_the_files_are_those_of_the_code():
 
 
 def test_every_error_that_it_names_exists():
-    section = IN_USE.split("| error | what it means |")[1].split("\n\n")[0]
-    named = re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE)
+    named = re.findall(r"^- `(\w+)`: ", section_of(IN_USE, "Error handling"), re.MULTILINE)
     assert len(named) > 4
     for name in named:
         assert issubclass(getattr(consensus, name), consensus.RaftError)
