@@ -1,4 +1,4 @@
-"""`docs/security.md` has the limits that a node has."""
+"""`docs/security.md` lists the limits that a node enforces."""
 
 import re
 
@@ -12,14 +12,14 @@ SECTION = (
     (REPOSITORY / "docs" / "security.md")
     .read_text()
     .split("## Denial of service")[1]
-    .split("These risks remain")[0]
+    .split("### Remaining risks")[0]
 )
 UNITS = {"MiB": 1 << 20}
 
 
 def test_every_limit_is_that_of_the_code():
     known = vars(Limits()) | vars(ZmqSettings()) | vars(LinkSettings())
-    shown = re.findall(r"`(\w+)` ([\d,]+)(?: (MiB))?", SECTION)
+    shown = re.findall(r"`(\w+)` = (\d+(?:,\d+)*)(?: (MiB))?", SECTION)
     assert len(shown) > 10
     for name, number, unit in shown:
         assert int(number.replace(",", "")) * UNITS.get(unit, 1) == known[name], name
