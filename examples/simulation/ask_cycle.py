@@ -1,4 +1,4 @@
-"""Two accounts transfer to each other at the same moment, and wait for each other.
+"""Two accounts transfer money to each other at the same time, and deadlock.
 
 python examples/simulation/ask_cycle.py
 """
@@ -21,7 +21,7 @@ class Transfer(Request[None]):
 
 
 class Account(Actor):
-    """Waits in its handler until the other account has the money."""
+    """Waits in its handler until the other account confirms the deposit."""
 
     balance = 100
 
@@ -35,7 +35,7 @@ class Account(Actor):
 
 
 class FixedAccount(Actor):
-    """Waits beside its handler, and takes deposits meanwhile."""
+    """Waits outside its handler, so it can accept deposits during a transfer."""
 
     balance = 100
 

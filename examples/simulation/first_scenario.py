@@ -1,4 +1,4 @@
-"""A first scenario: an account on one node, its customer on another, a network that breaks.
+"""A first scenario: an account on one node, its customer on another, and a network partition.
 
 python examples/simulation/first_scenario.py
 """

@@ -1,4 +1,4 @@
-"""Two tellers add to one balance, and now and then a deposit is gone.
+"""Two tellers update one balance concurrently, and occasionally lose a deposit.
 
 python examples/simulation/lost_update.py
 """
@@ -43,7 +43,7 @@ class Account(Actor):
 
 
 class Teller(Actor):
-    """Reads, adds, writes."""
+    """Reads the balance, adds the amount, and writes the result back."""
 
     def __init__(self, account: ActorRef) -> None:
         self.account = account
@@ -54,7 +54,7 @@ class Teller(Actor):
 
 
 class FixedTeller(Teller):
-    """Says what to do, and leaves it to the account: one message, so nothing comes between."""
+    """Sends the change as a single message, which the account applies atomically."""
 
     async def receive(self, message, sender):
         self.tell(self.account, Add(message.amount))

@@ -1,4 +1,4 @@
-"""A printer is restarted, and prints on nothing before it is given paper again.
+"""A restarted printer handles a queued page before it has received new paper.
 
 python examples/simulation/restart_race.py
 """
@@ -26,11 +26,11 @@ class Print(Request[str]):
 
 
 class PaperJam(Exception):
-    """The printer has to be opened."""
+    """Raised for a crumpled page. The supervisor then restarts the printer."""
 
 
 class Printer(Actor):
-    """Asks its office for paper when it has been restarted."""
+    """Asks its office for paper after a restart."""
 
     paper: str | None = None
 
@@ -48,7 +48,7 @@ class Printer(Actor):
 
 
 class FixedPrinter(Printer):
-    """Puts pages aside until there is paper."""
+    """Stashes pages until it has paper."""
 
     def receive(self, message, sender):
         if isinstance(message, Print) and self.paper is None:
