@@ -11,7 +11,7 @@ from benchmarks.options import options_parser
 from benchmarks.outcome import Outcome
 from benchmarks.presence import absent
 from benchmarks.process import measure
-from benchmarks.report import HEADER, as_json, line, table_lines
+from benchmarks.report import HEADER, LEGEND, as_json, line, table_lines
 from benchmarks.running import run_work
 from benchmarks.table import WORKS
 from benchmarks.verdict import Verdict, judge
@@ -28,13 +28,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         0; 1 when `--check` is given and Holon missed a target or did not run.
 
     Raises:
-        SystemExit: with 2, for options that do not fit.
+        SystemExit: with 2, for invalid options.
     """
     options = options_parser().parse_args(arguments)
     repeat = options.repeat or (REPEAT_QUICK if options.quick else REPEAT_DEFAULT)
     facts = machine_facts()
-    print(f"{facts['processor']}, {facts['cpus']} cpus, {facts['python']}")
-    print(f"medians of {repeat}, interleaved, each in its own process\n")
+    print(f"{facts['processor']}, {facts['cpus']} CPUs, {facts['python']}")
+    print(f"Medians of {repeat}, interleaved, each in a fresh process.\n{LEGEND}\n")
     print(line(HEADER), flush=True)
     sound, reports = True, []
     for work in _chosen(options.only, uvloop=options.uvloop):
@@ -52,7 +52,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _sound(outcomes: dict[str, Outcome], verdicts: tuple[Verdict, ...]) -> bool:
-    """Whether Holon ran and missed no target. A peer that is not here is no fault."""
+    """Whether Holon ran and missed no target. An unavailable peer is no fault."""
     missed = any(verdict.holds == "missed" for verdict in verdicts)
     return outcomes[OURS].value is not None and not missed
 
@@ -67,10 +67,10 @@ def _with_uvloop(work: Work) -> Work:
     ours = work.entrants[0]
     if ours.worker in ("holon_command", "holon_simulation"):
         return work
-    other = replace(ours, system="holon on uvloop", options=("uvloop",))
+    other = replace(ours, system="holon on uvloop", options=(*ours.options, "uvloop"), tuned=True)
     return replace(work, entrants=(ours, other, *work.entrants[1:]))
 
 
 def _write(path: Path, report: dict[str, object]) -> None:
     path.write_text(json.dumps(report, indent=2) + "\n")
-    print(f"\nwritten: {path}", file=sys.stderr)
+    print(f"\nWrote {path}", file=sys.stderr)

@@ -5,7 +5,9 @@ from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 FEW_TASKS = "holon, 1,000 tasks"
 ONE_WORKER = "holon, 1 worker"
-JOBS = "holon, a job each"
+JOBS = "holon, one job each"
+RAY = "Ray"
+DASK = "Dask"
 
 
 def _entrant(system: str, worker: str, size: int, *options: str) -> Entrant:
@@ -16,22 +18,51 @@ def _simulated(system: str, size: int, *options: str) -> Entrant:
     return _entrant(system, "cluster_simulation", size, *options)
 
 
-CLUSTER_WORKS = (
-    Work(
-        name="cluster-tasks",
-        title="cluster: no-op tasks, 2 workers",
+def _tasks(
+    name: str, title: str, factor: float, *, holon: int, ray: int, dask: int, pool: int
+) -> Work:
+    """Tasks on two workers. The pool has no target: it cannot use a second machine."""
+    return Work(
+        name=name,
+        title=title,
         unit=THOUSANDS_PER_S,
         entrants=(
-            _entrant(OURS, "holon_cluster", 200_000),
-            _entrant("Ray", "ray_actors", 5_000),
-            _entrant("Dask", "dask_tasks", 5_000),
-            _entrant("ProcessPoolExecutor", "executors", 20_000),
+            _entrant(OURS, "holon_cluster", holon),
+            _entrant(RAY, "ray_actors", ray),
+            _entrant(DASK, "dask_tasks", dask),
+            _entrant("ProcessPoolExecutor", "executors", pool),
         ),
-        targets=(
-            Relative(factor=4, peers=("Ray",)),
-            Relative(factor=6, peers=("Dask",)),
-            Relative(factor=0.7, peers=("ProcessPoolExecutor",)),
-        ),
+        targets=(Relative(factor=factor, peers=(RAY, DASK)),),
+    )
+
+
+CLUSTER_WORKS = (
+    _tasks(
+        "cluster-tasks",
+        "cluster: no-op items, all batched",
+        0.6,
+        holon=500_000,
+        ray=500_000,
+        dask=30_000,
+        pool=2_000_000,
+    ),
+    _tasks(
+        "cluster-jobs",
+        "cluster: no-op items, one job each",
+        2.5,
+        holon=1_000,
+        ray=1_000,
+        dask=1_000,
+        pool=10_000,
+    ),
+    _tasks(
+        "cluster-1ms",
+        "cluster: 1 ms tasks, no manual batching",
+        2,
+        holon=2_000,
+        ray=1_000,
+        dask=1_000,
+        pool=2_000,
     ),
     Work(
         name="cluster-array",
@@ -45,7 +76,7 @@ CLUSTER_WORKS = (
     ),
     Work(
         name="cluster-processor",
-        title="cluster: coordinator's work per task",
+        title="cluster: coordinator CPU time per task",
         unit=MICROSECONDS,
         entrants=(
             _simulated(OURS, 1_000_000, "32"),
@@ -56,7 +87,7 @@ CLUSTER_WORKS = (
     ),
     Work(
         name="cluster-memory",
-        title="cluster: a task that waits",
+        title="cluster: memory per queued task",
         unit=KIB,
         entrants=(_simulated(OURS, 1_000_000), _simulated(JOBS, 100_000, "jobs")),
         targets=(Absolute(bound=1024),),

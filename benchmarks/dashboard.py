@@ -85,7 +85,7 @@ def running(mode: str) -> Iterator[tuple[psutil.Process, str]]:
 
 
 def used(process: psutil.Process) -> tuple[float, float]:
-    """Return the megabytes and the seconds of processor time of a process."""
+    """Return the megabytes and the seconds of CPU time of a process."""
     times = process.cpu_times()
     return process.memory_info().rss / 1e6, times.user + times.system
 
@@ -108,10 +108,10 @@ async def look(address: str) -> dict[str, float]:
         await browser.close()
     return {
         "first paint, ms": paint_ms,
-        "actors are there, ms": rows_ms,
+        "first actors shown, ms": rows_ms,
         "frames per second": len(frames) / WATCHED_S,
-        "99th percentile between frames, ms": frames[int(0.99 * len(frames))],
-        "longest time between frames, ms": frames[-1],
+        "p99 frame time, ms": frames[int(0.99 * len(frames))],
+        "longest frame time, ms": frames[-1],
     }
 
 
@@ -128,9 +128,9 @@ def measure() -> dict[str, float]:
         found = asyncio.run(look(address))
         shown = used(process)
     return found | {
-        "more memory, MB": shown[0] - plain[0],
-        "processor without it, %": 100 * (plain[1] - before[1]) / WATCHED_S,
-        "processor with the page open, %": 100 * (shown[1] - began[1]) / WATCHED_S,
+        "extra memory, MB": shown[0] - plain[0],
+        "CPU without the dashboard, %": 100 * (plain[1] - before[1]) / WATCHED_S,
+        "CPU with the page open, %": 100 * (shown[1] - began[1]) / WATCHED_S,
     }
 
 

@@ -7,7 +7,20 @@ import subprocess
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
-PACKAGES = ("holon-actors", "pykka", "thespian", "xoscar", "uvloop")
+PACKAGES = (
+    "holon-actors",
+    "aiohttp",
+    "aiokafka",
+    "distributed",
+    "grpcio",
+    "pykka",
+    "pysyncobj",
+    "pyzmq",
+    "ray",
+    "thespian",
+    "uvloop",
+    "xoscar",
+)
 
 
 def machine_facts() -> dict[str, object]:

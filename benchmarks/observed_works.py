@@ -22,5 +22,5 @@ def _work(name: str, title: str, factor: float) -> Work:
 
 OBSERVED_WORKS = (
     _work("tell-metrics", "tell, with metrics", 0.85),
-    _work("tell-traces", "tell, one trace of a hundred recorded", 0.8),
+    _work("tell-traces", "tell, with 1% of traces sampled", 0.8),
 )

@@ -5,27 +5,29 @@ from pathlib import Path
 
 from benchmarks.table import WORKS
 
-PURPOSE = "Measure Holon and its peers in one go and judge the ratios."
+PURPOSE = "Benchmark Holon and its peers in one run, and check the results against the targets."
 
 
 def options_parser() -> argparse.ArgumentParser:
-    """The parser of `python -m benchmarks`; a wrong option ends with exit code 2 and its reason."""
+    """The parser of `python -m benchmarks`; an invalid option exits with code 2 and a reason."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=PURPOSE)
-    names = ",".join(work.name for work in WORKS)
-    parser.add_argument("--only", type=_names, metavar="WORK,...", help=f"some of {names}")
-    parser.add_argument("--quick", action="store_true", help="a tenth of the work, once")
-    parser.add_argument("--repeat", type=_positive, metavar="N", help="repeats (default 5)")
-    parser.add_argument("--json", type=_file, metavar="FILE", help="write values and machine facts")
+    names = ", ".join(work.name for work in WORKS)
+    parser.add_argument("--only", type=_names, metavar="NAME,...", help=f"run only these: {names}")
+    parser.add_argument("--quick", action="store_true", help="run a tenth of the work, once")
     parser.add_argument(
-        "--uvloop", action="store_true", help="also Holon on uvloop, for information"
+        "--repeat", type=_positive, metavar="N", help="report the median of N runs (default 5)"
     )
-    parser.add_argument("--check", action="store_true", help="exit 1 when a target is missed")
+    parser.add_argument(
+        "--json", type=_file, metavar="FILE", help="write all values and the machine's details"
+    )
+    parser.add_argument("--uvloop", action="store_true", help="add a row for Holon on uvloop")
+    parser.add_argument("--check", action="store_true", help="exit with 1 if a target is missed")
     return parser
 
 
 def _positive(text: str) -> int:
     if not text.isdecimal() or int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text} is not a whole number of at least 1")
+        raise argparse.ArgumentTypeError(f"{text} is not an integer of at least 1")
     return int(text)
 
 
@@ -33,7 +35,7 @@ def _file(text: str) -> Path:
     """Checked before minutes of measuring, not after."""
     path = Path(text)
     if not path.parent.is_dir() or path.is_dir():
-        raise argparse.ArgumentTypeError(f"{text} is not a file in an existing folder")
+        raise argparse.ArgumentTypeError(f"{text} is not a file in an existing directory")
     return path
 
 
@@ -43,6 +45,6 @@ def _names(text: str) -> list[str]:
     unknown = [name for name in names if name not in known]
     if unknown:
         raise argparse.ArgumentTypeError(
-            f"no work named {', '.join(unknown)}; there are {', '.join(w.name for w in WORKS)}"
+            f"no benchmark named {', '.join(unknown)}; --help lists them"
         )
     return names

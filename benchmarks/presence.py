@@ -1,7 +1,7 @@
 """Presence: whether what a worker measures is on this machine.
 
-Asked before a worker starts, so that a peer that is not installed reads "not here" and never looks
-like a failure.
+Asked before a worker starts, so that a peer that is not installed reads "unavailable" and never
+looks like a failure.
 """
 
 import os

@@ -50,7 +50,7 @@ def value_of(output: str) -> float:
     except (IndexError, KeyError, TypeError, ValueError) as error:
         raise MeasurementFailed(f"no value in its output: {_tail(output)!r}") from error
     if not (math.isfinite(value) and value > 0):
-        raise MeasurementFailed(f"{value} is nothing to compare with")
+        raise MeasurementFailed(f"{value} is not a positive, finite result")
     return value
 
 

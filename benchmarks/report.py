@@ -3,10 +3,11 @@
 from benchmarks.outcome import Outcome
 from benchmarks.units import Unit
 from benchmarks.verdict import Verdict
-from benchmarks.work import OURS, Absolute, Work
+from benchmarks.work import OURS, Absolute, Entrant, Work
 
-HEADER = ("work", "holon", "peer", "its value", "ratio", "target", "verdict")
-WIDTHS = (38, 12, 20, 12, 8, 10, 10)
+HEADER = ("benchmark", "holon", "compared with", "its result", "ratio", "target", "verdict")
+WIDTHS = (40, 11, 21, 11, 9, 12, 10)
+LEGEND = "Above 1x Holon is better. A ratio in parentheses compares Holon with itself."
 
 Cells = tuple[str, str, str, str, str, str, str]
 
@@ -20,20 +21,27 @@ def line(cells: Cells) -> str:
 def table_lines(
     work: Work, outcomes: dict[str, Outcome], verdicts: tuple[Verdict, ...]
 ) -> list[str]:
-    """The work as table lines: one per absolute target, then one per peer."""
+    """The work as table lines: one per absolute target, per peer, and per tuned variant."""
     rows = [
         _absolute_row(work.unit, verdict.target, verdict)
         for verdict in verdicts
         if isinstance(verdict.target, Absolute)
     ]
-    rows += [
-        _peer_row(work.unit, system, outcomes, verdicts) for system in outcomes if system != OURS
-    ]
+    others = [entrant for entrant in work.entrants[1:] if not entrant.tuned]
+    rows += [_peer_row(work.unit, OURS, other, outcomes, verdicts) for other in others]
     ours = outcomes[OURS]
     heads = [(work.title, _shown(work.unit, ours))] + [("", "")] * (len(rows) - 1)
     lines = [line((*head, *row)) for head, row in zip(heads, rows, strict=True)]
+    lines += [_tuned_line(work, entrant, outcomes) for entrant in work.entrants if entrant.tuned]
     failures = [(system, o.failure) for system, o in outcomes.items() if o.failure is not None]
     return lines + [f"  {system} failed: {why.splitlines()[-1]}" for system, why in failures]
+
+
+def _tuned_line(work: Work, variant: Entrant, outcomes: dict[str, Outcome]) -> str:
+    """The variant beside the first peer, or beside Holon's defaults if there is no peer."""
+    peer = next((entrant for entrant in work.entrants if not entrant.is_holon), work.entrants[0])
+    head = (f"  tuned: {variant.system}", _shown(work.unit, outcomes[variant.system]))
+    return line((*head, *_peer_row(work.unit, variant.system, peer, outcomes, ())))
 
 
 def _absolute_row(unit: Unit, target: Absolute, verdict: Verdict) -> tuple[str, str, str, str, str]:
@@ -43,15 +51,19 @@ def _absolute_row(unit: Unit, target: Absolute, verdict: Verdict) -> tuple[str, 
 
 
 def _peer_row(
-    unit: Unit, system: str, outcomes: dict[str, Outcome], verdicts: tuple[Verdict, ...]
+    unit: Unit,
+    holon: str,
+    peer: Entrant,
+    outcomes: dict[str, Outcome],
+    verdicts: tuple[Verdict, ...],
 ) -> tuple[str, str, str, str, str]:
-    ours, theirs = outcomes[OURS].value, outcomes[system].value
-    ratio = None if ours is None or theirs is None else unit.ratio(ours, theirs)
-    judged = [verdict for verdict in verdicts if verdict.peer == system]
+    ours, theirs = outcomes[holon].value, outcomes[peer.system].value
+    ratio = _ratio(None if ours is None or theirs is None else unit.ratio(ours, theirs))
+    judged = [verdict for verdict in verdicts if verdict.peer == peer.system]
     return (
-        system,
-        _shown(unit, outcomes[system]),
-        _ratio(ratio),
+        peer.system,
+        _shown(unit, outcomes[peer.system]),
+        f"({ratio})" if ratio and peer.is_holon else ratio,
         ", ".join(str(verdict.target) for verdict in judged),
         ", ".join(verdict.holds for verdict in judged),
     )
@@ -59,7 +71,7 @@ def _peer_row(
 
 def _shown(unit: Unit, outcome: Outcome) -> str:
     if outcome.absent is not None:
-        return "not here"
+        return "unavailable"
     return "failed" if outcome.value is None else unit.show(outcome.value)
 
 

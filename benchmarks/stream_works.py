@@ -3,17 +3,19 @@
 from benchmarks.units import THOUSANDS_PER_S
 from benchmarks.work import OURS, Entrant, Relative, Work
 
-AIOKAFKA = "bare loop of aiokafka"
+AIOKAFKA = "bare aiokafka loop"
+TUNED = "holon, inline, concurrency=100"
 WORKER = "kafka_flow"
 
 STREAM_WORKS = (
     Work(
         name="kafka-flow",
-        title="records of Kafka, through a flow to another topic",
+        title="Kafka: topic to topic, per CPU second",
         unit=THOUSANDS_PER_S,
         entrants=(
-            Entrant(system=OURS, worker=WORKER, size=100_000, options=()),
-            Entrant(system=AIOKAFKA, worker=WORKER, size=100_000, options=("bare",)),
+            Entrant(system=OURS, worker=WORKER, size=20_000),
+            Entrant(system=TUNED, worker=WORKER, size=20_000, options=("tuned",), tuned=True),
+            Entrant(system=AIOKAFKA, worker=WORKER, size=20_000, options=("bare",)),
         ),
         targets=(Relative(factor=0.5, peers=(AIOKAFKA,)),),
     ),

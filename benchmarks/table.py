@@ -18,8 +18,8 @@ from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 # Threads that hand over on every message are faster when they cannot land on two cores.
 PYKKA_PINNED = "Pykka, one core"
-PYSYNCOBJ = "PySyncObj, no sync"  # as it is: it never flushes its journal
-PYSYNCOBJ_SYNCED = "PySyncObj, msync"  # after each entry
+PYSYNCOBJ = "PySyncObj, no sync"  # unpatched: it never flushes its journal
+PYSYNCOBJ_SYNCED = "PySyncObj, patched"  # to flush after each entry
 COMMITS = "holon, commands"
 BEFORE = "holon, before"
 LINK = "raw pyzmq, alone"
@@ -129,7 +129,7 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="spawn",
-        title="spawn, until the last actor answers",
+        title="spawn, until the last actor replies",
         unit=THOUSANDS_PER_S,
         entrants=(
             _ours(100_000),
@@ -142,11 +142,11 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="memory",
-        title="idle actor, growth of resident memory",
+        title="resident memory per idle actor",
         unit=KIB,
         entrants=(
             _ours(100_000),
-            _peer("holon, once used", "holon_kernel", 100_000, "used"),
+            _peer("holon, used once", "holon_kernel", 100_000, "used"),
             _peer("Pykka", "pykka_threads", 2_000),
             _peer("Thespian", "thespian_simple", 100_000),
             _peer("xoscar", "xoscar_local", 100_000),
@@ -162,8 +162,8 @@ WORKS: tuple[Work, ...] = (
         targets=(Relative(factor=1, peers=("asyncio tasks",)),),
     ),
     Work(
-        name="engine-inline",
-        title="engine, no-op flow, inline",
+        name="engine-thread",
+        title="engine, no-op flow, thread (default)",
         unit=THOUSANDS_PER_S,
         entrants=(
             _ours(50_000, "holon_engine"),
@@ -172,8 +172,8 @@ WORKS: tuple[Work, ...] = (
         targets=(Relative(factor=1, peers=("ThreadPoolExecutor",)),),
     ),
     Work(
-        name="engine-thread",
-        title="engine, no-op flow, thread",
+        name="engine-inline",
+        title="engine, no-op flow, inline",
         unit=THOUSANDS_PER_S,
         entrants=(
             _ours(50_000, "holon_engine"),
@@ -193,14 +193,14 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="help",
-        title="holon --help, wall",
+        title="holon --help, wall time",
         unit=MILLISECONDS,
         entrants=(_ours(10, "holon_command"), _peer("python -c pass", "bare_python", 10)),
         targets=(Absolute(bound=0.150),),
     ),
     Work(
         name="run",
-        title="holon run of a no-op, wall",
+        title="holon run of a no-op, wall time",
         unit=MILLISECONDS,
         entrants=(_ours(10, "holon_command"), _peer("python -c pass", "bare_python", 10)),
         targets=(Absolute(bound=0.350),),
@@ -210,7 +210,7 @@ WORKS: tuple[Work, ...] = (
     _simulated("sim-ring", "simulated ring of 1,000", 200_000),
     Work(
         name="sim-hop",
-        title="turn of the simulated loop",
+        title="simulated event loop, per iteration",
         unit=THOUSANDS_PER_S,
         entrants=(
             _ours(500_000, "holon_simulation"),
@@ -220,14 +220,14 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="sim-idle",
-        title="idle cluster of three nodes",
+        title="simulated idle cluster of three nodes",
         unit=VIRTUAL_SECONDS,
         entrants=(_ours(600, "holon_simulation"),),
         targets=(Absolute(bound=100),),
     ),
     Work(
         name="remote-tell",
-        title="tell to another process, 100 bytes",
+        title="remote tell, 100 bytes",
         unit=THOUSANDS_PER_S,
         entrants=_remote(400_000, raw=500_000, xoscar=20_000),
         targets=(
@@ -237,19 +237,19 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="remote-send",
-        title="send to another process, 100 bytes",
+        title="remote send, 100 bytes",
         unit=THOUSANDS_PER_S,
         entrants=(
             _ours(100_000, "holon_remote"),
-            _peer("holon, singly", "holon_remote", 2_000, "singly"),
+            _peer("holon, one at a time", "holon_remote", 2_000, "singly"),
         ),
-        targets=(Relative(factor=20, peers=("holon, singly",)),),
+        targets=(Relative(factor=20, peers=("holon, one at a time",)),),
     ),
     Work(
         name="remote-ask",
-        title="ask of another process, sequential",
+        title="remote ask, sequential",
         unit=THOUSANDS_PER_S,
-        entrants=_remote(10_000, raw=20_000, xoscar=5_000, ray=2_000),
+        entrants=_remote(5_000, raw=10_000, xoscar=4_000, ray=1_000),
         targets=(
             Relative(factor=1.3, peers=("xoscar",)),
             Relative(factor=0.4, peers=("raw pyzmq",)),
@@ -257,28 +257,28 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="remote-ask-64",
-        title="ask of another process, 64 in flight",
+        title="remote ask, 64 in flight",
         unit=THOUSANDS_PER_S,
         entrants=_remote(64_000, xoscar=12_800, ray=12_800),
         targets=(Relative(factor=1.5, peers=("xoscar",)),),
     ),
     Work(
         name="remote-ask-1000",
-        title="ask of another process, 1,000 in flight",
+        title="remote ask, 1,000 in flight",
         unit=THOUSANDS_PER_S,
         entrants=_remote(100_000, xoscar=10_000, ray=10_000),
         targets=(Relative(factor=8, peers=("Ray",)),),
     ),
     Work(
         name="remote-array",
-        title="1 MiB arrays to another process",
+        title="remote tell, arrays of 1 MiB",
         unit=GIGABYTES_PER_S,
         entrants=_remote(1_000, raw=3_000, xoscar=300),
         targets=(Relative(factor=0.6, peers=("raw pyzmq",)),),
     ),
     Work(
         name="process-actor",
-        title="actor in a process, spawn to first answer",
+        title="process actor, spawn to first reply",
         unit=MILLISECONDS,
         entrants=(
             _ours(20, "holon_process"),
@@ -303,7 +303,7 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="raft-commit",
-        title="Raft: one durable command at a time, median",
+        title="Raft: one durable command, median",
         unit=MILLISECONDS,
         entrants=(
             _ours(1_000, "holon_raft"),
@@ -314,7 +314,7 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="raft-read-1000",
-        title="Raft: linearizable reads, 1,000 in flight",
+        title="Raft: linearizable read, 1,000 in flight",
         unit=THOUSANDS_PER_S,
         entrants=(
             _ours(200_000, "holon_raft"),
@@ -330,13 +330,13 @@ WORKS: tuple[Work, ...] = (
             _ours(1_024, "holon_raft_catch_up"),
             _peer(LINK, "raw_zmq", 3_000, "tcp"),
             _peer("raw pyzmq, same load", "holon_raft_catch_up", 3_000, "link"),
-            _peer("Holon, no commands", "holon_raft_catch_up", 1_024, "idle"),
+            _peer("holon, no commands", "holon_raft_catch_up", 1_024, "idle"),
         ),
         targets=(Relative(factor=0.3, peers=(LINK,)),),
     ),
     Work(
         name="raft-catch-up-p99",
-        title="Raft: command meanwhile, 99 of 100",
+        title="Raft: p99 while a member catches up",
         unit=MILLISECONDS,
         entrants=(
             _ours(1_024, "holon_raft_catch_up"),
@@ -346,7 +346,7 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="raft-snapshot-p99",
-        title="Raft: during a snapshot, 99 of 100",
+        title="Raft: p99 during a snapshot",
         unit=MILLISECONDS,
         entrants=(
             _ours(512, "holon_raft_catch_up"),
@@ -363,7 +363,7 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="raft-restart-single",
-        title="Raft: the same, in as many records",
+        title="Raft: start, one entry per record",
         unit=SECONDS,
         entrants=(_ours(1_000_000, "holon_raft_restart"),),
         targets=(Absolute(bound=5),),
@@ -380,14 +380,14 @@ WORKS: tuple[Work, ...] = (
     ),
     Work(
         name="raft-idle",
-        title="Raft: 100 idle groups, CPU a second",
+        title="Raft: 100 idle groups, CPU per second",
         unit=MILLISECONDS,
         entrants=(_ours(100, "holon_raft_groups"),),
         targets=(Absolute(bound=0.2),),
     ),
     Work(
         name="raft-simulation",
-        title="Raft: simulated events, checked, all cores",
+        title="Raft: simulated events, all cores",
         unit=THOUSANDS_PER_S,
         entrants=(
             _ours(4_000, "raft_simulation"),

@@ -18,6 +18,12 @@ class Entrant:
     worker: str  # module of benchmarks.workers
     size: int  # messages, actors, leaves or runs: about a second of work for this system
     options: tuple[str, ...] = ()  # passed to the worker after work and size
+    tuned: bool = False  # Holon with other settings: it gets its own row, and no target
+
+    @property
+    def is_holon(self) -> bool:
+        """Whether this is Holon in any form, so that a ratio to it compares Holon with itself."""
+        return self.system.startswith(OURS)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,7 +46,7 @@ class Absolute:
 
 @dataclass(frozen=True, kw_only=True)
 class Work:
-    """One row of the benchmark table. The first entrant is Holon."""
+    """One row of the benchmark table. The first entrant is Holon, and is held to the targets."""
 
     name: str  # for --only and JSON
     title: str

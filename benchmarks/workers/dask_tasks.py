@@ -1,34 +1,51 @@
-"""Dask on one machine: a scheduler and two worker processes with a thread each.
+"""Dask with its defaults: a scheduler and two worker processes with one thread each, on loopback.
 
-Workers get all tasks at once (`worker-saturation`), which is the fastest for tasks this small.
+For many small items Dask's documentation recommends a collection, so cluster-tasks uses `dask.bag`.
 """
 
-from time import perf_counter
+from collections.abc import Callable
+from functools import partial
 
-import dask
+import dask.bag
 from distributed import Client, LocalCluster
 
-from benchmarks.workers._serve import serve, warm_up_size
-from benchmarks.workers.executors import WORKERS, same
+from benchmarks.workers._serve import serve
+from benchmarks.workers._tasks import JOBS_IN_FLIGHT, WORKERS, busy, rate, same, slices
+
+PARTITIONS = 4 * WORKERS  # few large partitions are no slower than chunks of 1,000
 
 
-def tasks(count: int) -> float:
-    """Tasks per second."""
-    dask.config.set({"distributed.scheduler.worker-saturation": float("inf")})
+def _batched(client: Client, items: range) -> list[int]:
+    bag = dask.bag.from_sequence(items, npartitions=PARTITIONS)
+    return list(bag.map(same).compute(scheduler=client))
+
+
+def _jobs(client: Client, items: range) -> list[int]:
+    results: list[int] = []
+    for wave in slices(items, JOBS_IN_FLIGHT):
+        results += client.gather([client.submit(same, item) for item in wave])
+    return results
+
+
+def _short_tasks(client: Client, items: range) -> list[int]:
+    return list(client.gather(client.map(busy, items)))
+
+
+def measured(run: Callable[[Client, range], list[int]], count: int) -> float:
+    """Items per second."""
     where = {"host": "127.0.0.1", "dashboard_address": None}
     with (
         LocalCluster(n_workers=WORKERS, threads_per_worker=1, processes=True, **where) as cluster,
         Client(cluster) as client,
     ):
-        begin = 0
-        for size in (warm_up_size(count), count):
-            started = perf_counter()
-            # Each number once: the results of equal calls would be kept.
-            futures = client.map(same, range(begin, begin + size))
-            assert len(client.gather(futures)) == size
-            begin += size
-        return count / (perf_counter() - started)
+        return rate(partial(run, client), count)
 
 
 if __name__ == "__main__":
-    serve({"cluster-tasks": tasks})
+    serve(
+        {
+            "cluster-tasks": partial(measured, _batched),
+            "cluster-jobs": partial(measured, _jobs),
+            "cluster-1ms": partial(measured, _short_tasks),
+        }
+    )

@@ -1,46 +1,65 @@
-"""The standard library's executors: submit all, then gather, as the engine does.
+"""The standard library's executors, called directly: there is no event loop in between.
 
-Two workers each, as many as the engine is given. The thread pool is measured as its fastest
-users use it: plain `submit` and `result`, without an event loop in between.
+engine-*: a pool of the default size. It gets as many calls at a time as the engine does.
+cluster-*: two processes, like every other system in these benchmarks.
 """
 
 from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
-from time import perf_counter
+from functools import partial
 
-from benchmarks.workers._serve import serve, warm_up_size
-
-WORKERS = 2
-
-
-def same(value: int) -> int:
-    """Give back the input."""
-    return value
-
-
-def thread(count: int) -> float:
-    """Executions per second on threads."""
-    with ThreadPoolExecutor(WORKERS) as pool:
-        return _rate(pool, count)
+from benchmarks.workers._serve import serve
+from benchmarks.workers._tasks import (
+    CHUNK,
+    EXECUTIONS_IN_FLIGHT,
+    JOBS_IN_FLIGHT,
+    WORKERS,
+    busy,
+    rate,
+    same,
+    slices,
+)
 
 
-def process(count: int) -> float:
-    """Executions per second on worker processes that are already up."""
+def executions(kind: type[Executor], count: int) -> float:
+    """No-op calls per second."""
+    with kind() as pool:
+        return rate(partial(_submit_each, pool, EXECUTIONS_IN_FLIGHT), count)
+
+
+def batched(count: int) -> float:
+    """No-op items per second, in chunks."""
     with ProcessPoolExecutor(WORKERS) as pool:
-        return _rate(pool, count)
+        return rate(lambda items: list(pool.map(same, items, chunksize=CHUNK)), count)
 
 
-def _rate(pool: Executor, count: int) -> float:
-    _run_all(pool, warm_up_size(count))
-    started = perf_counter()
-    _run_all(pool, count)
-    return count / (perf_counter() - started)
+def jobs(count: int) -> float:
+    """No-op items per second, with one `submit` for each."""
+    with ProcessPoolExecutor(WORKERS) as pool:
+        return rate(partial(_submit_each, pool, JOBS_IN_FLIGHT), count)
 
 
-def _run_all(pool: Executor, count: int) -> None:
-    futures = [pool.submit(same, 1) for _ in range(count)]
-    assert sum(future.result() for future in futures) == count
+def short_tasks(count: int) -> float:
+    """Tasks of a millisecond per second, through `map` with its default chunk size."""
+    with ProcessPoolExecutor(WORKERS) as pool:
+        return rate(lambda items: list(pool.map(busy, items)), count)
+
+
+def _submit_each(pool: Executor, in_flight: int, items: range) -> list[int]:
+    results: list[int] = []
+    for wave in slices(items, in_flight):
+        futures = [pool.submit(same, item) for item in wave]
+        results += [future.result() for future in futures]
+    return results
 
 
 if __name__ == "__main__":
-    works = {"engine-inline": thread, "engine-thread": thread, "engine-process": process}
-    serve(works | {"cluster-tasks": process})
+    serve(
+        {
+            "engine-thread": partial(executions, ThreadPoolExecutor),
+            "engine-inline": partial(executions, ThreadPoolExecutor),
+            "engine-process": partial(executions, ProcessPoolExecutor),
+            "cluster-tasks": batched,
+            "cluster-jobs": jobs,
+            "cluster-1ms": short_tasks,
+        }
+    )

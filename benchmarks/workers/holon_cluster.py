@@ -1,25 +1,36 @@
 """A coordinator with two workers in processes of their own.
 
-cluster-tasks: no-op tasks through `map`, until the last result is there.
-cluster-array: N arrays of 1 MiB as one, through a flow that looks at one element of each slice.
+Each worker has one slot, as with `holon cluster up`. The task benchmarks use a client in this
+process and a coordinator in another one:
+cluster-tasks: no-op items through `map`, which batches them.
+cluster-jobs: one `submit` for each no-op item.
+cluster-1ms: items of a millisecond through `map`.
+
+cluster-array: N arrays of 1 MiB as one, through a flow that reads one element of each slice. Here
+the coordinator is in this process, so the data crosses one link, as it does for pyzmq.
 """
 
 import asyncio
 import subprocess
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from time import perf_counter
 
 import numpy as np
 
-from benchmarks.workers._serve import on_loop, serve, warm_up_size
+from benchmarks.workers import _tasks
+from benchmarks.workers._serve import on_loop, serve
+from benchmarks.workers._tasks import JOBS_IN_FLIGHT, WORKERS, async_rate, slices
 from benchmarks.workers.noop_flows import same
 from holon_actors import flow
-from holon_actors.distributed import Coordinator, Worker
+from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
 
-WORKERS = 2
 ARRAY_BYTES = 2**20
+COMMAND = (sys.executable, "-m", "benchmarks.workers.holon_cluster")
+
+busy = flow(_tasks.busy)
 
 
 @flow
@@ -29,17 +40,16 @@ def first(data: np.ndarray) -> float:
 
 
 async def _work(coordinator: str) -> None:
-    async with Worker(join=[coordinator], flows=[same, first], max_concurrency=1):
+    async with Worker(join=[coordinator], flows=[same, busy, first], max_concurrency=1):
         await asyncio.Event().wait()
 
 
 @asynccontextmanager
 async def _cluster() -> AsyncIterator[Coordinator]:
-    """Yield a coordinator whose workers are there."""
+    """Yield a coordinator whose workers have joined."""
     async with Coordinator(bind="tcp://127.0.0.1:0") as coordinator:
-        command = [sys.executable, "-m", "benchmarks.workers.holon_cluster", "work"]
         workers = [
-            subprocess.Popen([*command, str(coordinator.endpoint)])  # noqa: ASYNC220
+            subprocess.Popen([*COMMAND, "work", str(coordinator.endpoint)])  # noqa: ASYNC220
             for _ in range(WORKERS)
         ]
         try:
@@ -52,16 +62,43 @@ async def _cluster() -> AsyncIterator[Coordinator]:
                 worker.wait()
 
 
-async def tasks(count: int) -> float:
-    """Tasks per second."""
+async def _coordinate() -> None:
+    """Run a cluster and print its address. Stop when standard input is closed."""
     async with _cluster() as coordinator:
-        for size in (warm_up_size(count), count):
-            started = perf_counter()
-            total = 0
-            async for result in coordinator.map(same, range(size)):
-                total += result
-            assert total == size * (size - 1) // 2
-        return count / (perf_counter() - started)
+        print(coordinator.endpoint, flush=True)
+        await asyncio.to_thread(sys.stdin.read)
+
+
+async def _batched(client: CoordinatorClient, items: range) -> list[int]:
+    return [result async for result in client.map(same, items)]
+
+
+async def _jobs(client: CoordinatorClient, items: range) -> list[int]:
+    results: list[int] = []
+    for wave in slices(items, JOBS_IN_FLIGHT):
+        jobs = await asyncio.gather(*(client.submit(same, item) for item in wave))
+        results += await asyncio.gather(*jobs)
+    return results
+
+
+async def _short_tasks(client: CoordinatorClient, items: range) -> list[int]:
+    return [result async for result in client.map(busy, items)]
+
+
+async def measured(
+    run: Callable[[CoordinatorClient, range], Awaitable[list[int]]], count: int
+) -> float:
+    """Items per second."""
+    process = await asyncio.create_subprocess_exec(
+        *COMMAND, "coordinate", stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    )
+    try:
+        assert process.stdout is not None
+        endpoint = (await process.stdout.readline()).decode().strip()
+        async with CoordinatorClient([endpoint]) as client:
+            return await async_rate(partial(run, client), count)
+    finally:
+        await process.communicate(b"\n")  # closes its input
 
 
 async def array(count: int) -> float:
@@ -77,5 +114,14 @@ async def array(count: int) -> float:
 if __name__ == "__main__":
     if sys.argv[1] == "work":
         asyncio.run(_work(sys.argv[2]))
+    elif sys.argv[1] == "coordinate":
+        asyncio.run(_coordinate())
     else:
-        serve({"cluster-tasks": on_loop(tasks), "cluster-array": on_loop(array)})
+        serve(
+            {
+                "cluster-tasks": on_loop(partial(measured, _batched)),
+                "cluster-jobs": on_loop(partial(measured, _jobs)),
+                "cluster-1ms": on_loop(partial(measured, _short_tasks)),
+                "cluster-array": on_loop(array),
+            }
+        )

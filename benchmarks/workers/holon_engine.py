@@ -1,44 +1,36 @@
-"""Holon's engine: submit all, then gather, with supervision, admission and stats as default.
+"""Holon's engine with its defaults: submit as many executions as its queue holds, then gather.
 
-The queue is as long as the work, since all of it is submitted before any is awaited.
+engine-thread sets no isolation: a thread is the default for a sync flow. The other two set theirs.
 """
 
 import asyncio
-from time import perf_counter
-from typing import Literal
+from functools import partial
+from typing import Any
 
-from benchmarks.workers._serve import WorkFunction, on_loop, serve, warm_up_size
+from benchmarks.workers._serve import on_loop, serve
+from benchmarks.workers._tasks import EXECUTIONS_IN_FLIGHT, async_rate, slices
 from benchmarks.workers.noop_flows import same
 from holon_actors import Engine
 
-WORKERS = 2
+
+async def executions(count: int, **settings: Any) -> float:
+    """Executions of a no-op flow per second."""
+    async with Engine(**settings) as engine:
+        return await async_rate(partial(_submit_each, engine), count)
 
 
-def under(isolation: Literal["inline", "thread", "process"]) -> WorkFunction:
-    """Executions per second of a no-op flow under `isolation`."""
-
-    async def rate(count: int) -> float:
-        async with Engine(max_concurrency=WORKERS, queue_size=count) as engine:
-            await _run_all(engine, isolation, warm_up_size(count))
-            started = perf_counter()
-            await _run_all(engine, isolation, count)
-            return count / (perf_counter() - started)
-
-    return on_loop(rate)
-
-
-async def _run_all(
-    engine: Engine, isolation: Literal["inline", "thread", "process"], count: int
-) -> None:
-    executions = [engine.submit(same, 1, isolation=isolation) for _ in range(count)]
-    assert sum(await asyncio.gather(*executions)) == count
+async def _submit_each(engine: Engine, items: range) -> list[int]:
+    results: list[int] = []
+    for wave in slices(items, EXECUTIONS_IN_FLIGHT):
+        results += await asyncio.gather(*[engine.submit(same, item) for item in wave])
+    return results
 
 
 if __name__ == "__main__":
     serve(
         {
-            "engine-inline": under("inline"),
-            "engine-thread": under("thread"),
-            "engine-process": under("process"),
+            "engine-thread": on_loop(executions),
+            "engine-inline": on_loop(partial(executions, isolation="inline")),
+            "engine-process": on_loop(partial(executions, isolation="process")),
         }
     )

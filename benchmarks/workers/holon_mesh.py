@@ -1,7 +1,7 @@
 """The service mesh: calls, and the choice of a node for each.
 
-mesh-call: calls of a flow in another process through a router, one after another. With the option
-`ask`, questions to an actor of that process instead.
+mesh-call: sequential calls of an async flow in another process, through a router. With the option
+`ask`, asks of an actor in that process instead.
 mesh-pick: finding a service and choosing a node for a call, with 10,000 services on 100 nodes, in
 the order of the services. Ten nodes offer each. How the calls end is reported outside of the time,
 which is that of the processor.
@@ -28,7 +28,7 @@ SERVICES = 10_000
 NODES = 100
 REPLICAS = 10  # nodes that offer a service
 FEW = 100
-UNDER_WAY = 100
+IN_FLIGHT = 100
 
 
 @message(name="bench.MeshEcho")
@@ -136,12 +136,12 @@ def change(count: int) -> float:
 
 
 def _pick_each(table: ServiceTable, names: list[str]) -> float:
-    """Seconds of the processor for a choice for each service, with some calls under way."""
+    """Seconds of the processor for a choice for each service, with some calls in flight."""
     elapsed = 0.0
-    for at in range(0, len(names), UNDER_WAY):
+    for at in range(0, len(names), IN_FLIGHT):
         now, picks = perf_counter(), []
         began = thread_time()
-        for name in names[at : at + UNDER_WAY]:
+        for name in names[at : at + IN_FLIGHT]:
             service = table.service(name, None, now)
             assert service is not None
             picks.append((service.balancer, service.balancer.pick(now)))

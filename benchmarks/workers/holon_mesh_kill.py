@@ -74,7 +74,7 @@ async def _until_normal(load: _Load, limit_s: float) -> float:
             recovered_s = perf_counter() - killed
         if normal == NORMAL_WINDOWS:
             return recovered_s
-    raise TimeoutError("calls have not become as fast as before")
+    raise TimeoutError("the p99 latency did not recover")
 
 
 if __name__ == "__main__":

@@ -31,13 +31,13 @@ async def first_answers(count: int) -> float:
     """Median seconds to the first answer of an actor."""
     if "first" in options():
         return statistics.median([await _of_a_new_system() for _ in range(count)])
-    async with ActorSystem("bench", attach=False) as system:
+    async with ActorSystem("bench") as system:
         await _first_answer(system)
         return statistics.median([await _first_answer(system) for _ in range(count)])
 
 
 async def _of_a_new_system() -> float:
-    async with ActorSystem("bench", attach=False) as system:
+    async with ActorSystem("bench") as system:
         return await _first_answer(system)
 
 

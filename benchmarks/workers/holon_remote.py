@@ -4,7 +4,7 @@ remote-tell: an actor of the other process tells messages with 100 bytes, batch 
 now and then keeps it from running ahead of the link. remote-send: it sends each message by `send`,
 in a plain loop; with the option `singly` it lets its event loop turn after each, so that each waits
 for its own acceptance. remote-ask: one question after another.
-remote-ask-64, remote-ask-1000: so many under way at a time. remote-array: 1 MiB arrays of numpy.
+remote-ask-64, remote-ask-1000: so many in flight. remote-array: 1 MiB arrays of numpy.
 The options `ipc` (the default) and `tcp` choose the link.
 """
 
@@ -115,17 +115,17 @@ class Peer(Actor):
 
     async def _send(self, start: Start, content: Any, batch: int) -> None:
         tell, send = start.target.tell, start.target.send
-        under_way: list[asyncio.Task[None]] = []
+        in_flight: list[asyncio.Task[None]] = []
         left = start.count
         while left > 0:
             for _ in range(min(batch, left) - 1):
                 tell(content)
             left -= batch
-            under_way.append(asyncio.create_task(send(content)))
+            in_flight.append(asyncio.create_task(send(content)))
             await asyncio.sleep(0)
-            if len(under_way) > 4:
-                await under_way.pop(0)
-        await asyncio.gather(*under_way)
+            if len(in_flight) > 4:
+                await in_flight.pop(0)
+        await asyncio.gather(*in_flight)
 
 
 @asynccontextmanager
@@ -133,7 +133,7 @@ async def _pair() -> AsyncIterator[tuple[Counter, ActorRef[Any], ActorRef[Any]]]
     """The counter of this process, its reference, and the actor of the other process."""
     with tempfile.TemporaryDirectory() as folder:
         link = "tcp://127.0.0.1:0" if "tcp" in options() else f"ipc://{folder}/socket"
-        async with ActorSystem("bench", bind=link, attach=False) as system:
+        async with ActorSystem("bench", bind=link) as system:
             made: list[Counter] = []
             ref = system.spawn(Known, made, name="counter")
             command = [sys.executable, "-m", "benchmarks.workers.holon_remote", "peer"]
@@ -153,7 +153,7 @@ def _process(command: list[str]) -> Iterator[None]:
 
 
 async def _peer(address: str) -> None:
-    async with ActorSystem("peer", attach=False) as system:
+    async with ActorSystem("peer") as system:
         system.spawn(Peer, system.ref(address))
         await asyncio.Event().wait()
 

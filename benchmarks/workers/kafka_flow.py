@@ -1,10 +1,10 @@
 """A flow on a Kafka topic, beside a loop of aiokafka that does the same with nothing around it.
 
-kafka-flow: records per second of the processor time of the process that has the flow. The broker is
-a real one, in another process.
-Both read a topic that is full, double each number, write the results to another topic, and commit
-their offsets. With the option `bare` it is the loop. The broker comes from Maven, see
-`tests.support.services`.
+kafka-flow: records per second of the consumer's CPU time, including its start and stop. The broker
+is a real one in another process, and comes from Maven: see `tests.support.services`.
+Both consumers read a full topic, double each number, write the results to another topic and commit
+their offsets. Holon has its defaults; the option `tuned` runs the flow inline with a higher
+concurrency, and `bare` runs the loop.
 """
 
 import asyncio
@@ -18,11 +18,11 @@ from typing import Any
 
 from benchmarks.workers._serve import on_loop, options, serve
 from holon_actors import flow
+from holon_actors.integrations.kafka import KafkaRunner
 
-CONCURRENCY = 100
+TUNED_CONCURRENCY = 100
 
 
-@flow(isolation="inline")
 def double(x: int) -> int:
     """Return twice the number."""
     return 2 * x
@@ -53,17 +53,13 @@ async def _topic(count: int) -> AsyncIterator[str]:
 
 
 async def _with_holon(address: str, count: int) -> None:
-    from holon_actors.integrations.kafka import KafkaRunner
-
+    settings: dict[str, Any] = {"flow": flow(double)}
+    if "tuned" in options():
+        settings = {"flow": flow(double, isolation="inline"), "concurrency": TUNED_CONCURRENCY}
     async with KafkaRunner(
-        bootstrap=address,
-        topic="in",
-        group="g",
-        flow=double,
-        output="out",
-        concurrency=CONCURRENCY,
+        bootstrap=address, topic="in", group="g", output="out", **settings
     ) as runner:
-        while runner.counts["done"] < count:  # noqa: ASYNC110  # it tells nobody
+        while runner.counts["done"] < count:  # noqa: ASYNC110  # there is no event to wait for
             await asyncio.sleep(0.01)
 
 
@@ -96,7 +92,7 @@ async def _bare(address: str, count: int) -> None:
 
 
 async def throughput(count: int) -> float:
-    """Records per second of processor time."""
+    """Records per second of CPU time."""
     work = _bare if "bare" in options() else _with_holon
     async with _topic(count) as address:
         began = time.process_time()

@@ -1,17 +1,21 @@
 """Ray on one machine: the driver asks an async actor in a worker process, or runs tasks in two.
 
 Ray stays on loopback. By default it opens a socket to a public name server to learn its address,
-and reports to its makers how it is used.
+sends usage statistics, and queries the metadata services of cloud providers.
 """
 
 import os
+import site
 import statistics
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from time import perf_counter
 from typing import Any
 
 from benchmarks.workers._serve import serve, warm_up_size
+from benchmarks.workers._tasks import CHUNK, JOBS_IN_FLIGHT, WORKERS, busy, rate, same, slices
 
 os.environ |= {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0", "RAY_USAGE_STATS_ENABLED": "0"}
 import ray  # reads them
@@ -25,44 +29,72 @@ class Peer:
 
 
 def ask(count: int) -> float:
-    """Questions answered per second, one after another."""
+    """Replies per second, one after another."""
     return _with_ray(count, 1)
 
 
 def ask_64(count: int) -> float:
-    """Questions answered per second, 64 at a time."""
+    """Replies per second, 64 at a time."""
     return _with_ray(count, 64)
 
 
 def ask_1000(count: int) -> float:
-    """Questions answered per second, 1,000 at a time."""
+    """Replies per second, 1,000 at a time."""
     return _with_ray(count, 1_000)
 
 
 def process_actor(count: int) -> float:
-    """Median seconds from making an actor to its first answer; there has been one before."""
+    """Median seconds from creating an actor to its first reply, after one actor as a warm-up."""
     with _ray_running():
-        _first_answer()
-        return statistics.median([_first_answer() for _ in range(count)])
+        peers = ray.remote(Peer)
+        _first_reply(peers)
+        return statistics.median([_first_reply(peers) for _ in range(count)])
 
 
-def _first_answer() -> float:
+def _first_reply(peers: Any) -> float:
     started = perf_counter()
-    peer = ray.remote(Peer).remote()
+    peer = peers.remote()
     ray.get(peer.echo.remote(b""))
     took = perf_counter() - started
     ray.kill(peer)
     return took
 
 
-def tasks(count: int) -> float:
-    """No-op tasks per second, all of them submitted before the first result is read."""
+def batched(count: int) -> float:
+    """No-op items per second, in chunks: Ray's documentation advises against tiny tasks."""
     with _ray_running():
-        same = ray.remote(lambda value: value)
-        for size in (warm_up_size(count), count):
-            started = perf_counter()
-            assert len(ray.get([same.remote(number) for number in range(size)])) == size
-        return count / (perf_counter() - started)
+        task = ray.remote(_same_for_each)
+
+        def run(items: range) -> list[int]:
+            chunks = ray.get([task.remote(list(chunk)) for chunk in slices(items, CHUNK)])
+            return [result for chunk in chunks for result in chunk]
+
+        return rate(run, count)
+
+
+def _same_for_each(chunk: list[int]) -> list[int]:
+    return [same(item) for item in chunk]
+
+
+def jobs(count: int) -> float:
+    """No-op items per second, with one task for each."""
+    with _ray_running():
+        task = ray.remote(same)
+
+        def run(items: range) -> list[int]:
+            results: list[int] = []
+            for wave in slices(items, JOBS_IN_FLIGHT):
+                results += ray.get([task.remote(item) for item in wave])
+            return results
+
+        return rate(run, count)
+
+
+def short_tasks(count: int) -> float:
+    """Tasks of a millisecond per second."""
+    with _ray_running():
+        task = ray.remote(busy)
+        return rate(lambda items: ray.get([task.remote(item) for item in items]), count)
 
 
 def _with_ray(count: int, at_a_time: int) -> float:
@@ -74,11 +106,21 @@ def _with_ray(count: int, at_a_time: int) -> float:
 
 @contextmanager
 def _ray_running() -> Iterator[None]:
-    ray.init(num_cpus=2, include_dashboard=False, log_to_driver=False, configure_logging=False)
-    try:
-        yield
-    finally:
-        ray.shutdown()
+    with tempfile.TemporaryDirectory() as home:
+        # Without this file Ray queries the metadata services even if usage statistics are off.
+        (Path(home) / "ray_bootstrap_config.yaml").write_text("{}")
+        os.environ.update(PYTHONUSERBASE=site.getuserbase(), HOME=home)
+        ray.init(
+            "local",  # never a cluster that is already running
+            num_cpus=WORKERS,
+            include_dashboard=False,
+            log_to_driver=False,
+            configure_logging=False,
+        )
+        try:
+            yield
+        finally:
+            ray.shutdown()
 
 
 def _ask_all(peer: Any, count: int, at_a_time: int) -> float:
@@ -97,6 +139,8 @@ if __name__ == "__main__":
             "remote-ask-64": ask_64,
             "remote-ask-1000": ask_1000,
             "process-actor": process_actor,
-            "cluster-tasks": tasks,
+            "cluster-tasks": batched,
+            "cluster-jobs": jobs,
+            "cluster-1ms": short_tasks,
         }
     )

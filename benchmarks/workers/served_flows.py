@@ -1,48 +1,91 @@
 """Flows over HTTP and gRPC, beside handlers that do the same with nothing around them.
 
-http-call, grpc-call: requests per second of the server's processor time, from 64 connections for
-HTTP and 64 calls at a time for gRPC. With the option `bare` the server is a plain one of aiohttp or
-grpc.aio. The processor time leaves out what the client costs on the same machine.
+Each value is calls per second of the server's CPU time, with 64 calls in flight. CPU time leaves
+out what the client costs on the same machine.
+
+http-call, grpc-call: a sync flow adds two integers.
+http-models: a sync flow returns a list of 100 pydantic models.
+
+Holon has its defaults, so the flow runs in a thread. The option `inline` runs it on the event loop.
+With `bare` the server is plain aiohttp or grpc.aio.
 """
 
 import asyncio
 import json
+import re
 import subprocess
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
+from typing import Any
 
 import psutil
+from pydantic import BaseModel, TypeAdapter
 
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
 from holon_actors import flow
 
 CONNECTIONS = 64
+MODELS = 100
+_CONTENT_LENGTH = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
 _kept: list[object] = []
-BODY = b'{"x":5,"y":3}'
 
 
-@flow(isolation="inline")
+class Order(BaseModel):
+    """A row of a typical list endpoint."""
+
+    id: int
+    customer: str
+    item: str
+    quantity: int
+    price: float
+    paid: bool
+    tags: list[str]
+    note: str | None = None
+
+
+ORDERS = [
+    Order(id=n, customer="Ada", item="tea", quantity=2, price=3.5, paid=True, tags=["new", "gift"])
+    for n in range(MODELS)
+]
+
+
 def add(x: int, y: int) -> int:
     """Return the sum."""
     return x + y
+
+
+def orders(offset: int, limit: int) -> list[Order]:
+    """Return one page of orders."""
+    return ORDERS[offset : offset + limit]
+
+
+def _flows() -> list[Any]:
+    settings: dict[str, Any] = {"isolation": "inline"} if "inline" in options() else {}
+    return [flow(function, **settings) for function in (add, orders)]
 
 
 async def _http_server(bare: bool) -> int:
     if not bare:
         from holon_actors.integrations.http import HttpServer
 
-        server = HttpServer(flows=[add])
+        server = HttpServer(flows=_flows())
         await server.start()
         return server.port
     from aiohttp import web
 
-    async def handle(request: web.Request) -> web.Response:
-        data = await request.json()
-        return web.json_response(data["x"] + data["y"])
+    to_json = TypeAdapter(list[Order]).dump_json
+
+    async def handle_add(request: web.Request) -> web.Response:
+        return web.json_response(add(**await request.json()))
+
+    async def handle_orders(request: web.Request) -> web.Response:
+        return web.json_response(body=to_json(orders(**await request.json())))
 
     application = web.Application()
-    application.router.add_post("/add", handle)
+    application.router.add_post("/add", handle_add)
+    application.router.add_post("/orders", handle_orders)
     runner = web.AppRunner(application, access_log=None)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
@@ -55,7 +98,7 @@ async def _grpc_server(bare: bool) -> int:
     from holon_actors.integrations.grpc import GrpcServer
 
     if not bare:
-        server = GrpcServer(flows=[add])
+        server = GrpcServer(flows=_flows())
         await server.start()
         return server.port
 
@@ -69,19 +112,20 @@ async def _grpc_server(bare: bool) -> int:
     )
     port = plain.add_insecure_port("127.0.0.1:0")
     await plain.start()
-    _kept.append(plain)  # it ends with the last reference to it
+    _kept.append(plain)  # it stops when its last reference is dropped
     return int(port)
 
 
-async def _serve_until_killed(start: Callable[[bool], Awaitable[int]], bare: bool) -> None:
-    print(await start(bare), flush=True)
-    await asyncio.Event().wait()
+async def _serve_until_killed(start: Callable[[bool], Awaitable[int]], _size: int) -> float:
+    print(await start("bare" in options()), flush=True)
+    return await asyncio.Future[float]()
 
 
 @contextmanager
 def _other_process(protocol: str) -> Iterator[tuple[psutil.Process, int]]:
     """Start a server. Yields its process and its port."""
-    command = [sys.executable, "-m", "benchmarks.workers.served_flows", protocol, *options()]
+    module = "benchmarks.workers.served_flows"
+    command = [sys.executable, "-m", module, f"{protocol}-server", "0", *options()]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
@@ -90,32 +134,34 @@ def _other_process(protocol: str) -> Iterator[tuple[psutil.Process, int]]:
             process.kill()
 
 
-def _processor_s(process: psutil.Process) -> float:
+def _cpu_s(process: psutil.Process) -> float:
     times = process.cpu_times()
     return float(times.user + times.system)
 
 
-async def _measured(
-    protocol: str, count: int, send: Callable[[int, int], Awaitable[None]]
-) -> float:
+async def measured(protocol: str, send: Callable[[int, int], Awaitable[None]], count: int) -> float:
+    """Calls per second of the server's CPU time."""
     with _other_process(protocol) as (process, port):
         await send(port, warm_up_size(count))
-        before = _processor_s(process)
+        before = _cpu_s(process)
         await send(port, count)
-        return count / (_processor_s(process) - before)
+        return count / (_cpu_s(process) - before)
 
 
-async def _post(port: int, count: int) -> None:
-    head = b"POST /add HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
-    request = head + b"Content-Length: %d\r\n\r\n%b" % (len(BODY), BODY)
+async def _post(path: str, data: object, expected: object, port: int, count: int) -> None:
+    body = json.dumps(data)
+    head = f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+    request = f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
+    calls = iter(range(count))
 
     async def use_connection() -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        for _ in range(count // CONNECTIONS):
+        for _ in calls:
             writer.write(request)
-            answer = await reader.readuntil(b"\r\n\r\n")
-            assert answer.startswith(b"HTTP/1.1 200")
-            assert json.loads(await reader.readexactly(1)) == 8
+            headers = await reader.readuntil(b"\r\n\r\n")
+            length = _CONTENT_LENGTH.search(headers)
+            assert length is not None, headers
+            assert json.loads(await reader.readexactly(int(length[1]))) == expected, headers
         writer.close()
 
     await asyncio.gather(*(use_connection() for _ in range(CONNECTIONS)))
@@ -124,29 +170,27 @@ async def _post(port: int, count: int) -> None:
 async def _invoke(port: int, count: int) -> None:
     import grpc
 
+    calls = iter(range(count))
     async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
         call = channel.unary_unary("/holon.Flows/add")
 
         async def use_call() -> None:
-            for _ in range(count // CONNECTIONS):
+            for _ in calls:
                 await call(b"\x08\x05\x10\x03")  # x = 5, y = 3
 
         await asyncio.gather(*(use_call() for _ in range(CONNECTIONS)))
 
 
-async def http(count: int) -> float:
-    """Requests per second of processor time."""
-    return await _measured("http", count, _post)
-
-
-async def rpc(count: int) -> float:
-    """Calls per second of processor time."""
-    return await _measured("grpc", count, _invoke)
-
-
 if __name__ == "__main__":
-    if sys.argv[1] in ("http", "grpc"):
-        start = _http_server if sys.argv[1] == "http" else _grpc_server
-        asyncio.run(_serve_until_killed(start, "bare" in sys.argv))
-    else:
-        serve({"http-call": on_loop(http), "grpc-call": on_loop(rpc)})
+    post_add = partial(_post, "/add", {"x": 5, "y": 3}, 8)
+    page = [order.model_dump() for order in ORDERS]
+    post_orders = partial(_post, "/orders", {"offset": 0, "limit": MODELS}, page)
+    serve(
+        {
+            "http-call": on_loop(partial(measured, "http", post_add)),
+            "http-models": on_loop(partial(measured, "http", post_orders)),
+            "grpc-call": on_loop(partial(measured, "grpc", _invoke)),
+            "http-server": on_loop(partial(_serve_until_killed, _http_server)),
+            "grpc-server": on_loop(partial(_serve_until_killed, _grpc_server)),
+        }
+    )

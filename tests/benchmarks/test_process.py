@@ -43,5 +43,5 @@ def test_output_without_a_value_is_a_failure(output: str) -> None:
 
 @pytest.mark.parametrize("value", ["0", "-1.5", "NaN", "Infinity"])
 def test_a_value_no_ratio_can_be_made_of_is_a_failure(value: str) -> None:
-    with pytest.raises(MeasurementFailed, match="nothing to compare with"):
+    with pytest.raises(MeasurementFailed, match="not a positive, finite result"):
         value_of(f'{{"value": {value}}}')

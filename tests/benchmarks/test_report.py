@@ -1,5 +1,7 @@
 """What a person reads and what the file holds."""
 
+from dataclasses import replace
+
 from benchmarks.outcome import Outcome
 from benchmarks.report import HEADER, as_json, line, table_lines
 from benchmarks.units import KIB, THOUSANDS_PER_S
@@ -47,14 +49,14 @@ def test_a_bound_has_a_line_of_its_own() -> None:
     bound, peer, absent = lines_of(COST, outcomes)
     assert squeeze(bound) == "idle 4.00 KiB (fixed bound) 0.50x <= 2.00 KiB missed"
     assert squeeze(peer) == "A 1.00 KiB 0.25x"
-    assert squeeze(absent) == "B not here"
+    assert squeeze(absent) == "B unavailable"
 
 
 def test_no_peer_here_is_said_in_the_table() -> None:
     outcomes = {OURS: Outcome(values=[1.0]), "A": Outcome(absent="a"), "B": Outcome(absent="b")}
     first, second = lines_of(RATE, outcomes)
-    assert squeeze(first) == "ask, sequential 0.00 k/s A not here >= 2x not judged"
-    assert squeeze(second) == "B not here"
+    assert squeeze(first) == "ask, sequential 0.00 k/s A unavailable >= 2x not judged"
+    assert squeeze(second) == "B unavailable"
 
 
 def test_a_failure_says_why_under_the_work() -> None:
@@ -66,8 +68,30 @@ def test_a_failure_says_why_under_the_work() -> None:
     assert lines_of(RATE, outcomes)[-1] == "  holon failed: ImportError: no Actor"
 
 
+def test_a_tuned_variant_has_its_own_line_and_does_not_decide_the_verdict() -> None:
+    ours, peer, _ = ENTRANTS
+    tuned = replace(ours, system="holon, inline", tuned=True)
+    work = replace(RATE, entrants=(ours, tuned, peer), targets=(Relative(factor=2, peers=("A",)),))
+    outcomes = {
+        OURS: Outcome(values=[100_000.0]),
+        "holon, inline": Outcome(values=[600_000.0]),
+        "A": Outcome(values=[200_000.0]),
+    }
+    default, variant = lines_of(work, outcomes)
+    assert squeeze(default) == "ask, sequential 100 k/s A 200 k/s 0.50x >= 2x missed"
+    assert squeeze(variant) == "tuned: holon, inline 600 k/s A 200 k/s 3.00x"
+
+
+def test_a_ratio_of_holon_against_itself_is_in_parentheses() -> None:
+    ours = ENTRANTS[0]
+    work = replace(RATE, entrants=(ours, replace(ours, system="holon, off")), targets=())
+    outcomes = {OURS: Outcome(values=[100_000.0]), "holon, off": Outcome(values=[200_000.0])}
+    (only,) = lines_of(work, outcomes)
+    assert squeeze(only) == "ask, sequential 100 k/s holon, off 200 k/s (0.50x)"
+
+
 def test_the_header_fits_the_columns() -> None:
-    assert squeeze(line(HEADER)) == "work holon peer its value ratio target verdict"
+    assert squeeze(line(HEADER)) == "benchmark holon compared with its result ratio target verdict"
 
 
 def test_the_file_holds_every_value_and_verdict() -> None:

@@ -1,11 +1,13 @@
 """The table is sound: every name in it leads somewhere."""
 
+import re
 from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
 import benchmarks
+from benchmarks.report import WIDTHS
 from benchmarks.table import WORKS
 from benchmarks.work import OURS, Entrant, Relative, Work
 
@@ -41,6 +43,27 @@ def test_every_worker_exists(work: Work, entrant: Entrant) -> None:
     assert find_spec(f"benchmarks.workers.{entrant.worker}") is not None
 
 
-def test_the_readme_explains_every_work() -> None:
-    text = README.read_text()
-    assert [work.name for work in WORKS if f"`{work.name}`" not in text] == []
+def test_no_target_is_about_a_tuned_variant() -> None:
+    for work in WORKS:
+        tuned = {entrant.system for entrant in work.entrants if entrant.tuned}
+        relative = [target for target in work.targets if isinstance(target, Relative)]
+        assert not tuned & {OURS, *(peer for target in relative for peer in target.peers)}
+
+
+def test_titles_and_names_fit_the_columns_of_the_report() -> None:
+    title_width, _, name_width, *_ = WIDTHS
+    names = {entrant.system for _, entrant in ENTRANTS if not entrant.tuned}
+    assert [work.title for work in WORKS if len(work.title) > title_width] == []
+    assert [name for name in names if len(name) > name_width] == []
+
+
+@pytest.mark.parametrize("work", WORKS, ids=lambda work: work.name)
+def test_the_readme_explains_every_benchmark_and_has_its_targets(work: Work) -> None:
+    item = rf"^- `{work.name}`: .+\n(?:  .+\n)*?  Target: (.+)$"
+    (stated,) = re.findall(item, README.read_text(), re.MULTILINE)
+    for target in work.targets:
+        if isinstance(target, Relative):
+            assert f" {target.factor:g}x " in f" {stated}"
+        else:
+            bound = "at least" if work.unit.better == "more" else "at most"
+            assert f"{bound} {work.unit.show(target.bound)}" in stated

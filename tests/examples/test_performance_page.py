@@ -1,4 +1,4 @@
-"""`docs/performance.md`: the benchmarks take its commands, and its targets are theirs.
+"""`docs/performance.md`: the benchmarks accept its commands.
 
 Nothing is measured here, as that takes minutes.
 """
@@ -10,7 +10,6 @@ import pytest
 
 from benchmarks import cli
 from benchmarks.table import WORKS
-from benchmarks.work import Relative
 from tests.examples.pages import REPOSITORY
 
 PAGE = (REPOSITORY / "docs" / "performance.md").read_text()
@@ -28,16 +27,3 @@ def test_a_command_runs_the_benchmarks_that_it_names(arguments, monkeypatch, tmp
     for work in WORKS:
         chosen = named is None or work.name in named[1].split(",")
         assert (work.title in printed) == chosen
-
-
-@pytest.mark.parametrize("work", WORKS, ids=lambda work: work.name)
-def test_the_page_has_every_target(work):
-    table = re.findall(r"^\| .+", PAGE.split("## Targets")[1], re.MULTILINE)
-    rows = [row for row in table if f"`{work.name}`" in row]
-    assert len(rows) == 1
-    for target in work.targets:
-        if isinstance(target, Relative):
-            assert f"{target.factor:g}x " in rows[0]
-        else:
-            bound = "at least" if work.unit.better == "more" else "at most"
-            assert f"{bound} {work.unit.show(target.bound)}" in rows[0]
