@@ -40,10 +40,10 @@ from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import KnownNode, Service, ServiceTable
 from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.options import check_number
 from holon_actors.serving import Code, OutcomeUnknown
 from holon_actors.serving.errors import listed
 from holon_actors.trace_context import current_trace
+from holon_actors.typed_values.setting_checks import check_number
 
 __all__ = ["Caller", "Calling"]
 
@@ -179,7 +179,7 @@ class Caller:
         if timeout is None:
             own_s = self._timeout_s
         else:
-            check_number("Router.call(timeout", timeout)
+            check_number("Router.call(timeout)", timeout)
             own_s = 0.0 if math.isnan(timeout) else timeout
         inherited_s = time_remaining(now)
         return own_s if inherited_s is None else min(own_s, inherited_s)

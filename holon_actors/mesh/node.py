@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +14,6 @@ from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context, current_context
-from holon_actors.flows.schema import prepare_input
 from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
@@ -25,7 +24,6 @@ from holon_actors.mesh.offers import offer_of
 from holon_actors.mesh.router import Router
 from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
-from holon_actors.runtime.options import check_seconds
 from holon_actors.runtime.outside_waits import without_slot
 from holon_actors.serving import (
     Answer,
@@ -34,12 +32,12 @@ from holon_actors.serving import (
     Code,
     FlowServer,
     IdempotencyStore,
-    MemoryStore,
 )
-from holon_actors.serving.catalog import Flows
+from holon_actors.serving.catalog import Flows, ServedFlow
 from holon_actors.serving.last_notice import give_last_notice
-from holon_actors.serving.lifecycle import FlowServing
+from holon_actors.serving.lifecycle import FlowHost, check_first_start, default_engine, flow_server
 from holon_actors.trace_context import current_trace
+from holon_actors.typed_values.setting_checks import check_seconds
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -48,15 +46,12 @@ if TYPE_CHECKING:
 
 __all__ = ["MeshNode", "call"]
 
-MAX_CONCURRENCY = 200
-QUEUE_SIZE = 200
-DRAIN_S = 30.0
 WITHDRAW_S = 5.0
 
 _logger = logging.getLogger("holon_actors")
 
 
-class MeshNode(FlowServing):
+class MeshNode(FlowHost):
     """Serves flows to routers, from the begin of `async with MeshNode(...) as node:` to its end.
 
     - `name`: the service, which replicas have in common. `instance` tells them apart: by default
@@ -99,11 +94,11 @@ class MeshNode(FlowServing):
         self.instance = instance or ""  # by default known once the node listens
         self._discovery = discovery
         self._catalog = Catalog(flows)
-        self._engine = engine or Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
+        self._engine = engine or default_engine()
         self._store = idempotency_store
         self._drain_delay_s = drain_delay
-        self._own_system = system is None
-        self.system = system or ActorSystem(
+        self._use_system(
+            system,
             name,
             bind=bind or f"tcp://127.0.0.1:{port}",
             advertise=advertise,
@@ -135,8 +130,7 @@ class MeshNode(FlowServing):
         """Listen, and let others find the node. Raises the errors of listening, and `ConfigError`
         if the node has started before.
         """
-        if self._server is not None:
-            raise ConfigError(f"MeshNode({self.name!r}) has started before: make a new one")
+        check_first_start(f"MeshNode({self.name!r})", has_started=self._server is not None)
         try:
             await self._start()
         except BaseException:
@@ -144,15 +138,11 @@ class MeshNode(FlowServing):
             raise
 
     async def _start(self) -> None:
-        clock = self.system.loop.time  # the system listens from here on
+        loop = self.system.loop  # the system listens from here on
         self.instance = self.instance or _instance_at(self.endpoint)
         await self._start_engine()
-        server = FlowServer(
-            self._catalog,
-            self._engine,
-            clock=clock,
-            rng=self.system.rng,
-            store=self._store or MemoryStore(clock),
+        server = flow_server(
+            self._catalog, self._engine, loop, rng=self.system.rng, store=self._store
         )
         self._begin(server)
         self._actor = self.system.spawn(NodeActor, server, self, name=ACTOR_NAME)
@@ -181,10 +171,7 @@ class MeshNode(FlowServing):
             if self._router is not None:
                 await self._router.stop()
             await self._end_engine()
-            if self._own_system:
-                await self.system.shutdown()
-            elif self._actor is not None:
-                self._actor.stop()
+            await self._release_system(self._actor)
 
     async def _tell_end(self) -> None:
         self._tell()
@@ -202,32 +189,9 @@ class MeshNode(FlowServing):
 
     # --- flows ---
 
-    async def register(
-        self,
-        name: str | None,
-        flow: Any,
-        *,
-        version: str | None = None,
-        tags: Iterable[str] | None = None,
-    ) -> None:
-        """Serve a flow or function from now on. Routers learn of it at once. Raises `ConfigError`
-        if this version is served already, or an argument has the wrong type.
-        """
-        served = self._catalog.add(name, flow, version=version, tags=tags)
-        prepare_input(served.flow)
-        self._tell(Offers(self.name, self.instance, self.ready, (offer_of(served),)))
-
-    async def unregister(self, name: str, version: str | None = None) -> None:
-        """Serve a flow no more, in one version or in all. Calls under way go on. Raises
-        `FlowNotServed`.
-        """
-        gone = tuple(
-            (served.name, served.version)
-            for served in self._catalog
-            if served.name == name and version in (None, served.version)
-        )
-        self._catalog.remove(name, version)
-        self._tell(Offers(self.name, self.instance, self.ready, (), gone))
+    def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:
+        gone = tuple((served.name, served.version) for served in removed)
+        self._tell(Offers(self.name, self.instance, self.ready, tuple(map(offer_of, added)), gone))
 
     def offers(self) -> Offers:
         """Return everything that the node offers at the moment, as routers are told."""

@@ -21,6 +21,7 @@ from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
 from holon_actors.flows import Flow, Isolation
+from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongThread
@@ -29,13 +30,7 @@ from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.handle import Handle
 from holon_actors.runtime.isolation import IsolationResolver
 from holon_actors.runtime.metrics import read_engine
-from holon_actors.runtime.options import (
-    PriorityLevel,
-    check_count,
-    check_instance,
-    check_isolation,
-    check_seconds,
-)
+from holon_actors.runtime.options import PriorityLevel
 from holon_actors.runtime.planner import Planner
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from holon_actors.runtime.recovery import ErrorRecovery
@@ -46,6 +41,12 @@ from holon_actors.runtime.streaming import stream, submit_stream
 from holon_actors.runtime.submission import make_execution
 from holon_actors.runtime.workload import Workload
 from holon_actors.telemetry.metric_values import Readings
+from holon_actors.typed_values.setting_checks import (
+    check_integer,
+    check_one_of,
+    check_seconds,
+    require,
+)
 from holon_actors.util.deprecation import deprecated
 
 __all__ = ["Engine", "PriorityLevel"]
@@ -96,15 +97,15 @@ class Engine:
         system: ActorSystem | None = None,
         rng: random.Random | None = None,
     ) -> None:
-        check_count("max_concurrency", max_concurrency)
-        check_count("queue_size", queue_size)
-        check_seconds("ageing", ageing)
-        check_seconds("kill_grace", kill_grace)
-        check_isolation(isolation)
-        check_instance("resource_limits", resource_limits, ResourceLimits)
-        check_instance("error_recovery", error_recovery, ErrorRecovery)
-        check_instance("rate_limit", rate_limit, RateLimit)
-        check_instance("system", system, ActorSystem)
+        check_integer("Engine(max_concurrency)", max_concurrency, 1)
+        check_integer("Engine(queue_size)", queue_size, 1)
+        check_seconds("Engine(ageing)", ageing)
+        check_seconds("Engine(kill_grace)", kill_grace)
+        check_one_of("Engine(isolation)", isolation, ISOLATIONS)
+        _check_optional("resource_limits", resource_limits, ResourceLimits)
+        _check_optional("error_recovery", error_recovery, ErrorRecovery)
+        _check_optional("rate_limit", rate_limit, RateLimit)
+        _check_optional("system", system, ActorSystem)
         self.name = name
         self.max_concurrency = max_concurrency
         self.queue_size = queue_size
@@ -399,3 +400,8 @@ class Engine:
         if here is not self._loop:
             _ = self.system.loop  # raises `SystemNotRunning` in a forked process
             raise WrongThread(self.name, "not on its event loop here; use submit_threadsafe()")
+
+
+def _check_optional(name: str, value: object, kind: type) -> None:
+    is_valid = value is None or isinstance(value, kind)
+    require(f"Engine({name})", value, is_valid, f"{kind.__name__}(...) or None")

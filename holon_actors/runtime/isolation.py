@@ -11,8 +11,9 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
+from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.runtime.errors import WrongIsolation
-from holon_actors.runtime.options import check_isolation
+from holon_actors.typed_values.setting_checks import check_one_of
 
 __all__ = ["IsolationResolver"]
 
@@ -60,7 +61,7 @@ class IsolationResolver:
         if not isinstance(flow, Flow):
             raise ConfigError(f"submit({flow!r}): expected a flow; make one with flow(...)")
         if asked is not None:
-            check_isolation(asked)
+            check_one_of("isolation", asked, ISOLATIONS)
         chosen = "auto"
         if asked != "auto":
             choices = (asked, flow.meta.isolation, self._default)

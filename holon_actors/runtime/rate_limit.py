@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holon_actors.errors import ConfigError
-from holon_actors.runtime.options import check_number, check_whole
+from holon_actors.typed_values.setting_checks import check_finite_seconds, check_integer
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["RateLimit", "TokenBucket"]
@@ -32,12 +31,10 @@ class RateLimit:
     burst: int | None = None
 
     def __post_init__(self) -> None:
-        check_whole("RateLimit(max_requests", self.max_requests, 1)
-        check_number("RateLimit(interval", self.interval)
-        if not 0 < self.interval < float("inf"):
-            raise ConfigError(f"RateLimit(interval={self.interval}): more than 0 seconds")
+        check_integer("RateLimit(max_requests)", self.max_requests, 1)
+        check_finite_seconds("RateLimit(interval)", self.interval)
         if self.burst is not None:
-            check_whole("RateLimit(burst", self.burst, 1)
+            check_integer("RateLimit(burst)", self.burst, 1)
 
     @property
     def capacity(self) -> int:

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal
 
-from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
@@ -26,7 +25,13 @@ from holon_actors.runtime.errors import (
     WrongIsolation,
     annotate,
 )
-from holon_actors.runtime.options import check_number, check_whole
+from holon_actors.typed_values.setting_checks import (
+    check_finite_seconds,
+    check_integer,
+    check_number,
+    invalid_setting,
+    require,
+)
 from holon_actors.util.backoff import GROWTHS, backoff_s
 from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
@@ -60,13 +65,11 @@ class RetryBudget:
 
     def __post_init__(self) -> None:
         for name in ("ratio", "per_second", "window"):
-            check_number(f"RetryBudget({name}", getattr(self, name))
-        if not self.ratio >= 0:
-            raise ConfigError(f"RetryBudget(ratio={self.ratio}): at least 0")
-        if not self.per_second >= 0:
-            raise ConfigError(f"RetryBudget(per_second={self.per_second}): at least 0")
-        if not self.window > 0:
-            raise ConfigError(f"RetryBudget(window={self.window}): more than 0 seconds")
+            check_number(f"RetryBudget({name})", getattr(self, name))
+        for name in ("ratio", "per_second"):
+            value = getattr(self, name)
+            require(f"RetryBudget({name})", value, value >= 0, "a number of at least 0")
+        require("RetryBudget(window)", self.window, self.window > 0, "a number of seconds above 0")
 
 
 @wire_named("holon_actors.runtime.recovery.ErrorRecovery")
@@ -100,25 +103,19 @@ class ErrorRecovery:
     max_crashes: int = 2
 
     def __post_init__(self) -> None:
-        check_whole("ErrorRecovery(max_retries", self.max_retries, 0)
-        check_whole("ErrorRecovery(max_crashes", self.max_crashes, 1)
-        check_number("ErrorRecovery(delay", self.delay)
-        check_number("ErrorRecovery(max_delay", self.max_delay)
+        check_integer("ErrorRecovery(max_retries)", self.max_retries, 0)
+        check_integer("ErrorRecovery(max_crashes)", self.max_crashes, 1)
+        check_finite_seconds("ErrorRecovery(delay)", self.delay, zero=True)
+        check_number("ErrorRecovery(max_delay)", self.max_delay)
         if self.backoff not in GROWTHS:
-            raise ConfigError(
-                f"ErrorRecovery(backoff={self.backoff!r}): exponential, linear or constant"
-            )
-        if not 0 <= self.delay < float("inf"):
-            raise ConfigError(f"ErrorRecovery(delay={self.delay}): at least 0 seconds")
+            expected = f"one of {', '.join(GROWTHS)}"
+            raise invalid_setting("ErrorRecovery(backoff)", self.backoff, expected)
         if not self.max_delay >= self.delay:
-            raise ConfigError(
-                f"ErrorRecovery(max_delay={self.max_delay}): at least delay={self.delay}"
-            )
+            expected = f"at least delay={self.delay}"
+            raise invalid_setting("ErrorRecovery(max_delay)", self.max_delay, expected)
         if not callable(self.retry_on) and not _are_classes(self.retry_on):
-            raise ConfigError(
-                f"ErrorRecovery(retry_on={self.retry_on!r}): an exception class, a tuple of them,"
-                " or a function of the error"
-            )
+            expected = "an exception class, a tuple of them, or a function that takes the error"
+            raise invalid_setting("ErrorRecovery(retry_on)", self.retry_on, expected)
 
     def next_delay(self, attempt: int, rng: UniformSource) -> float:
         """Return the seconds to wait before retry number `attempt` (from 1)."""

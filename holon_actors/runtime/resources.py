@@ -12,8 +12,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from holon_actors.errors import ConfigError
-from holon_actors.runtime.options import check_number
+from holon_actors.typed_values.setting_checks import (
+    check_finite_seconds,
+    check_number,
+    invalid_setting,
+    require,
+)
 from holon_actors.typed_values.units import parse_duration, parse_size
 from holon_actors.util.wire_names import wire_named
 
@@ -39,20 +43,17 @@ class ResourceLimits:
 
     def __post_init__(self) -> None:
         if self.cpu is not None:
-            check_number("ResourceLimits(cpu", self.cpu)
-            if not 0 < self.cpu <= 1:
-                raise ConfigError(f"ResourceLimits(cpu={self.cpu}): more than 0 and at most 1")
-        check_number("ResourceLimits(sample_interval", self.sample_interval)
+            check_number("ResourceLimits(cpu)", self.cpu)
+            require(
+                "ResourceLimits(cpu)", self.cpu, 0 < self.cpu <= 1, "a number above 0 and at most 1"
+            )
+        check_finite_seconds("ResourceLimits(sample_interval)", self.sample_interval, zero=True)
         if self.memory is not None:
             parse_size(self.memory, "ResourceLimits(memory)")
         if self.cpu_time is not None and not parse_duration(
             self.cpu_time, "ResourceLimits(cpu_time)"
         ):
-            raise ConfigError(f"ResourceLimits(cpu_time={self.cpu_time!r}): more than 0 seconds")
-        if not 0 <= self.sample_interval < math.inf:
-            raise ConfigError(
-                f"ResourceLimits(sample_interval={self.sample_interval}): at least 0 seconds"
-            )
+            raise invalid_setting("ResourceLimits(cpu_time)", self.cpu_time, "a duration above 0")
 
     @property
     def memory_bytes(self) -> int | None:

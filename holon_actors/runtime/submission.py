@@ -26,9 +26,10 @@ from holon_actors.runtime.nesting import (
     inherited_deadline,
     retried_elsewhere,
 )
-from holon_actors.runtime.options import PriorityLevel, check_seconds, level_of
+from holon_actors.runtime.options import PriorityLevel, level_of
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.trace import Trace
+from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:

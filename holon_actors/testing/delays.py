@@ -10,9 +10,9 @@ import math
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.chance import US, S, steps_between
 from holon_actors.testing._choices.tape import Stream
+from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Constant", "Delay", "Exponential", "Uniform"]
@@ -28,7 +28,7 @@ class Constant:
     s: float
 
     def __post_init__(self) -> None:
-        _check("s", self.s)
+        _check("Constant(s)", self.s)
 
     def draw_ns(self, stream: Stream, label: str) -> int:
         """Return the delay in virtual nanoseconds. Draws nothing."""
@@ -48,8 +48,8 @@ class Uniform:
     _bound: int = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        _check("low_s", self.low_s)
-        _check("high_s", self.high_s, self.low_s)
+        _check("Uniform(low_s)", self.low_s)
+        _check("Uniform(high_s)", self.high_s, self.low_s)
         # Computed once, as most simulations draw such a delay for every send.
         object.__setattr__(self, "_low_ns", round(self.low_s * S))
         object.__setattr__(self, "_bound", steps_between(self.low_s, self.high_s))
@@ -73,8 +73,8 @@ class Exponential:
     low_s: float = 0.0
 
     def __post_init__(self) -> None:
-        _check("mean_s", self.mean_s)
-        _check("low_s", self.low_s)
+        _check("Exponential(mean_s)", self.mean_s)
+        _check("Exponential(low_s)", self.low_s)
 
     def draw_ns(self, stream: Stream, label: str) -> int:
         """Return a random delay in virtual nanoseconds. The random part is a whole number of
@@ -89,6 +89,6 @@ class Exponential:
 Delay: TypeAlias = Constant | Uniform | Exponential
 
 
-def _check(name: str, value: float, least: float = 0.0) -> None:
-    if not least <= value < math.inf:
-        raise ConfigError(f"{name}={value!r}: seconds, at least {least:g}")
+def _check(setting: str, value: float, least: float = 0.0) -> None:
+    expected = f"a finite number of seconds of at least {least:g}"
+    require(setting, value, least <= value < math.inf, expected)

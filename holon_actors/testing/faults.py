@@ -19,6 +19,7 @@ from holon_actors.testing._choices.tape import Stream
 from holon_actors.testing._text.showing import short_repr
 from holon_actors.testing.delays import Constant, Delay, Exponential, Uniform
 from holon_actors.testing.profiles import DiskProfile, LinkProfile
+from holon_actors.typed_values.setting_checks import check_fraction, invalid_setting, require
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["PARTITION_KINDS", "FaultPlan", "Swarm"]
@@ -134,25 +135,25 @@ class FaultPlan:
 
     def __post_init__(self) -> None:
         for name in _PROBABILITIES:
-            if not 0 <= getattr(self, name) <= 1:
-                raise ConfigError(f"{name}={getattr(self, name)!r}: a part, from 0 to 1")
+            check_fraction(f"FaultPlan({name})", getattr(self, name))
         for name in ("late_s", "skew_step_s", "down_max", "disk_full"):
-            if (getattr(self, name) or 0) < 0:
-                raise ConfigError(f"{name}={getattr(self, name)!r}: at least 0")
+            self._reject(name, (getattr(self, name) or 0) < 0, "a number of at least 0")
         for field in fields(self):
             value = getattr(self, field.name)
             if field.name.endswith(("every_s", "lasts_s")) and value is not None:
-                _check_seconds(field.name, value)
+                expected = "a finite number of seconds above 0"
+                self._reject(field.name, not 0 < value < math.inf, expected)
         for name in ("delay", "disk_sync"):
-            if not isinstance(getattr(self, name), Constant | Uniform | Exponential | None):
-                raise ConfigError(f"{name}={getattr(self, name)!r}: Constant, Uniform, Exponential")
+            is_delay = isinstance(getattr(self, name), Constant | Uniform | Exponential | None)
+            self._reject(name, not is_delay, "Constant, Uniform, Exponential or None")
         if not self.partition_kinds or set(self.partition_kinds) - set(PARTITION_KINDS):
-            some = ", ".join(PARTITION_KINDS)
-            raise ConfigError(f"partition_kinds={self.partition_kinds!r}: some of {some}")
-        if self.skew_drift >= 1:
-            raise ConfigError(f"skew_drift={self.skew_drift!r}: below 1, or clocks would stand")
-        if self.slow_factor < 1:
-            raise ConfigError(f"slow_factor={self.slow_factor!r}: at least 1")
+            expected = f"one or more of {', '.join(PARTITION_KINDS)}"
+            raise invalid_setting("FaultPlan(partition_kinds)", self.partition_kinds, expected)
+        self._reject("skew_drift", self.skew_drift >= 1, "a number below 1, or clocks would stop")
+        self._reject("slow_factor", self.slow_factor < 1, "a number of at least 1")
+
+    def _reject(self, name: str, is_invalid: bool, expected: str) -> None:
+        require(f"FaultPlan({name})", getattr(self, name), not is_invalid, expected)
 
     def __repr__(self) -> str:
         return short_repr(self)
@@ -220,11 +221,6 @@ class FaultPlan:
             lies=self.disk_lies,
         )
         return profile if self.disk_sync is None else replace(profile, sync=self.disk_sync)
-
-
-def _check_seconds(name: str, value: float) -> None:
-    if not 0 < value < math.inf:
-        raise ConfigError(f"{name}={value!r}: seconds, above 0")
 
 
 _DEFAULTS: dict[str, Any] = {field.name: field.default for field in fields(FaultPlan)}

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holon_actors.errors import ConfigError
 from holon_actors.testing._text.showing import short_repr
 from holon_actors.testing.delays import Constant, Delay, Exponential, Uniform
+from holon_actors.typed_values.setting_checks import check_fraction, invalid_setting
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DiskProfile", "LinkProfile", "LinkStatistics"]
@@ -47,16 +47,21 @@ class LinkProfile:
 
     def __post_init__(self) -> None:
         for name in ("loss", "duplicate", "reorder"):
-            if not 0 <= getattr(self, name) <= 1:
-                raise ConfigError(f"{name}={getattr(self, name)!r}: a part, from 0 to 1")
+            check_fraction(f"LinkProfile({name})", getattr(self, name))
         if not isinstance(self.delay, Constant | Uniform | Exponential):
-            raise ConfigError(f"delay={self.delay!r}: Constant, Uniform or Exponential")
+            raise invalid_setting(
+                "LinkProfile(delay)", self.delay, "Constant, Uniform or Exponential"
+            )
         if self.late_s < 0:
-            raise ConfigError(f"late_s={self.late_s!r}: seconds, at least 0")
+            raise invalid_setting(
+                "LinkProfile(late_s)", self.late_s, "a number of seconds of at least 0"
+            )
         if self.bandwidth is not None and self.bandwidth <= 0:
-            raise ConfigError(f"bandwidth={self.bandwidth!r}: bytes per second, above 0, or None")
+            raise invalid_setting(
+                "LinkProfile(bandwidth)", self.bandwidth, "bytes per second above 0, or None"
+            )
         if self.capacity < 1:
-            raise ConfigError(f"capacity={self.capacity!r}: sends, at least 1")
+            raise invalid_setting("LinkProfile(capacity)", self.capacity, "at least 1 send")
 
     def __repr__(self) -> str:
         return short_repr(self)
@@ -122,12 +127,15 @@ class DiskProfile:
 
     def __post_init__(self) -> None:
         for name in ("survival", "error", "rot"):
-            if not 0 <= getattr(self, name) <= 1:
-                raise ConfigError(f"{name}={getattr(self, name)!r}: a part, from 0 to 1")
+            check_fraction(f"DiskProfile({name})", getattr(self, name))
         if not isinstance(self.sync, Constant | Uniform | Exponential):
-            raise ConfigError(f"sync={self.sync!r}: Constant, Uniform or Exponential")
+            raise invalid_setting(
+                "DiskProfile(sync)", self.sync, "Constant, Uniform or Exponential"
+            )
         if self.capacity is not None and self.capacity < 0:
-            raise ConfigError(f"capacity={self.capacity!r}: bytes, at least 0, or None")
+            raise invalid_setting(
+                "DiskProfile(capacity)", self.capacity, "at least 0 bytes, or None"
+            )
 
     def __repr__(self) -> str:
         return short_repr(self)

@@ -11,13 +11,13 @@ from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.combinators import _checks
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.meta import FlowMeta
+from holon_actors.typed_values.setting_checks import require
 
 
 def _same(value: Any) -> Any:
@@ -158,7 +158,7 @@ def validate(predicate: Callable[..., Any], message: str) -> Any:
         NotAFlow: `predicate` is not callable.
         FlowInputError: raised when the flow runs and the predicate is false.
     """
-    _checks.text("validate(message=...)", message)
+    require("validate(message)", message, isinstance(message, str), "a string")
     return build(ValidateBody(to_flow(predicate), message))
 
 

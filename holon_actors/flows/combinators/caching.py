@@ -12,17 +12,20 @@ from functools import cached_property, partial
 from threading import Event, Lock, get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
-from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._cache import MISSING, Cache, key_of
 from holon_actors.flows.clock import current_clock
-from holon_actors.flows.combinators._checks import seconds, whole
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
 from holon_actors.flows.combinators.sharing import ResultStore, StoredBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
+from holon_actors.typed_values.setting_checks import (
+    check_finite_seconds,
+    check_integer,
+    invalid_setting,
+)
 
 if TYPE_CHECKING:
     from holon_actors.flows._shared import PerLoop, SharedRun, Slot
@@ -237,11 +240,11 @@ def memoize(
             given.
     """
     if key is not None and not callable(key):
-        raise ConfigError(f"memoize(key=...): expected a callable, got {key!r}")
+        raise invalid_setting("memoize(key)", key, "a callable")
     if ttl is not None:
-        seconds("memoize(ttl=...)", ttl)
+        check_finite_seconds("memoize(ttl)", ttl)
     if max_size is not None:
-        whole("memoize(max_size=...)", max_size, 1)
+        check_integer("memoize(max_size)", max_size, 1)
     if store is not None:
         return build(StoredBody(to_flow(f), key, ttl, store))
     return build(MemoizeBody(to_flow(f), key, ttl, max_size))

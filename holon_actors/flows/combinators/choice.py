@@ -10,12 +10,12 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows.combinators._checks import whole
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
+from holon_actors.typed_values.setting_checks import check_integer
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -154,7 +154,7 @@ def repeat(f: Callable[..., Any], times: int) -> Any:
         ConfigError: `times` is not a whole number of at least 0.
         NotAFlow: `f` is not callable.
     """
-    whole("repeat(times=...)", times, 0)
+    check_integer("repeat(times)", times, 0)
     return build(RepeatBody(to_flow(f), times)) if times else identity
 
 

@@ -9,19 +9,23 @@ An `Exception` counts as a failure. Cancellation, KeyboardInterrupt and SystemEx
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, overload
 
-from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock
-from holon_actors.flows.combinators._checks import seconds, whole
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.results import Err, Ok
+from holon_actors.typed_values.setting_checks import (
+    check_finite_seconds,
+    check_integer,
+    invalid_setting,
+)
 from holon_actors.util.backoff import GROWTHS, Growth, backoff_s
+from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
 
 ErrorTypes = type[Exception] | tuple[type[Exception], ...]
 
@@ -56,6 +60,7 @@ class RetryBody(Body):
     flow: Flow[Any, Any]
     policy: RetryPolicy
     retry_on: ErrorTypes = Exception
+    log: RetryLog = field(default_factory=RetryLog, compare=False, repr=False)
 
     @property
     def parts(self) -> tuple[Part, ...]:
@@ -73,6 +78,15 @@ class RetryBody(Body):
             return False
         return not isinstance(error, FlowInputError)
 
+    def _next_wait_s(self, failed: int, error: Exception, now: float) -> float:
+        """Return the delay before the next attempt, and log the retry."""
+        name, most = self.flow.meta.name, self.policy.max_retries + 1
+        wait = self.policy.wait_s(failed, current_clock().random)
+        self.log.write(
+            name, now, lambda: retry_text(f"flow {name!r}", failed, most, cause_of(error), wait)
+        )
+        return wait
+
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
 
@@ -85,15 +99,15 @@ class RetryBody(Body):
                     failed += 1
                     if not self._again(failed, error):
                         raise
-                clock = current_clock()
-                wait = self.policy.wait_s(failed, clock.random)
+                    clock = current_clock()
+                    wait = self._next_wait_s(failed, error, clock.monotonic())
                 if wait > 0:
                     clock.sleep(wait)
 
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        from asyncio import sleep  # noqa: PLC0415
+        from asyncio import get_running_loop, sleep  # noqa: PLC0415
 
         (call,) = wiring.calls
 
@@ -106,7 +120,8 @@ class RetryBody(Body):
                     failed += 1
                     if not self._again(failed, error):
                         raise
-                await sleep(self.policy.wait_s(failed, current_clock().random))
+                    wait = self._next_wait_s(failed, error, get_running_loop().time())
+                await sleep(wait)
 
         return run
 
@@ -172,14 +187,14 @@ def retry(
         ConfigError: a setting is out of range; the message names it.
         NotAFlow: `f` is not callable.
     """
-    whole("retry(max_retries=...)", max_retries, 0)
-    seconds("retry(delay=...)", delay, zero=True)
-    seconds("retry(max_delay=...)", max_delay, zero=True)
+    check_integer("retry(max_retries)", max_retries, 0)
+    check_finite_seconds("retry(delay)", delay, zero=True)
+    check_finite_seconds("retry(max_delay)", max_delay, zero=True)
     if backoff not in GROWTHS:
-        raise ConfigError(f"retry(backoff=...): one of {', '.join(GROWTHS)}; got {backoff!r}")
+        raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
     kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
     if not kinds or not all(_is_error_type(kind) for kind in kinds):
-        raise ConfigError(f"retry(retry_on=...): expected exception types, got {retry_on!r}")
+        raise invalid_setting("retry(retry_on)", retry_on, "an exception class or a tuple of them")
     policy = RetryPolicy(max_retries, delay, backoff, bool(jitter), max_delay)
     return build(RetryBody(to_flow(f), policy, retry_on))
 

@@ -14,13 +14,13 @@ from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._run import extend_path
-from holon_actors.flows.combinators._checks import whole
 from holon_actors.flows.combinators._group import gather_all
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
+from holon_actors.typed_values.setting_checks import check_integer
 
 
 def items_of(value: Any, label: str) -> Iterable[Any]:
@@ -115,7 +115,7 @@ def map(f: Callable[..., Any], concurrency: int | None = None) -> Any:
         FlowInputError: raised when the flow runs on an input that is not iterable.
     """
     if concurrency is not None:
-        whole("map(concurrency=...)", concurrency, 1)
+        check_integer("map(concurrency)", concurrency, 1)
     return build(MapBody(to_flow(f), concurrency))
 
 

@@ -14,12 +14,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
-from holon_actors.flows.combinators import _checks
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
+from holon_actors.typed_values.setting_checks import check_finite_seconds, check_integer
 
 if TYPE_CHECKING:
     from asyncio import Event, Lock
@@ -130,7 +130,7 @@ def debounce(f: Callable[..., Any], seconds: float) -> Any:
         ConfigError: `seconds` is not more than zero.
         NotAFlow: `f` is not callable.
     """
-    return build(DebounceBody(to_flow(f), _checks.seconds("debounce(seconds=...)", seconds)))
+    return build(DebounceBody(to_flow(f), check_finite_seconds("debounce(seconds)", seconds)))
 
 
 class TurnStore(Protocol):
@@ -237,7 +237,7 @@ def throttle(f: Callable[..., Any], seconds: float) -> Any:
         ConfigError: `seconds` is not more than zero.
         NotAFlow: `f` is not callable.
     """
-    return build(ThrottleBody(to_flow(f), _checks.seconds("throttle(seconds=...)", seconds)))
+    return build(ThrottleBody(to_flow(f), check_finite_seconds("throttle(seconds)", seconds)))
 
 
 class _Batch:
@@ -340,5 +340,7 @@ def batch(f: Callable[..., Any], size: int, delay: float) -> Any:
         FlowOutputError: raised when the flow runs, if `f` does not return as many results as
             inputs.
     """
-    _checks.whole("batch(size=...)", size, 1)
-    return build(BatchBody(to_flow(f), size, _checks.seconds("batch(delay=...)", delay, zero=True)))
+    check_integer("batch(size)", size, 1)
+    return build(
+        BatchBody(to_flow(f), size, check_finite_seconds("batch(delay)", delay, zero=True))
+    )

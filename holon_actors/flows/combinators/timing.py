@@ -11,11 +11,11 @@ from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock, time_limits
-from holon_actors.flows.combinators import _checks
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
+from holon_actors.typed_values.setting_checks import check_finite_seconds
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -99,5 +99,5 @@ def timeout(f: Callable[..., Any], seconds: float) -> Any:
         NotAFlow: `f` is not callable.
         FlowTimeout: raised when the flow runs and takes too long.
     """
-    limit_s = _checks.seconds("timeout(seconds=...)", seconds)
+    limit_s = check_finite_seconds("timeout(seconds)", seconds)
     return build(TimeoutBody(to_flow(f), limit_s))

@@ -12,10 +12,11 @@ from holon_actors.flows import flow as make_flow
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format
-from holon_actors.runtime.options import check_seconds, check_whole, level_of
+from holon_actors.runtime.options import level_of
 from holon_actors.serving import Call, Catalog, NameNeeded
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.served_values import with_bytes
+from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration
 
 __all__ = ["ConsumerSettings", "FormatName", "warn_of_own_letters"]
@@ -62,8 +63,8 @@ class ConsumerSettings:
         message_max: int | None = None,
     ) -> ConsumerSettings:
         """Check the arguments of a consumer. Raises `ConfigError` that names the one."""
-        check_whole(f"{owner}(concurrency", concurrency, 1)
-        check_whole(f"{owner}(max_attempts", max_attempts, 1)
+        check_integer(f"{owner}(concurrency)", concurrency, 1)
+        check_integer(f"{owner}(max_attempts)", max_attempts, 1)
         check_seconds("timeout", timeout)
         level_of(priority)
         if format not in _FORMATS:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import socket
 from collections.abc import Collection
 from pathlib import Path
@@ -11,21 +10,24 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
 
-from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.errors import MissingExtra
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.runtime import Engine
-from holon_actors.runtime.options import check_seconds
 from holon_actors.serving import (
     Catalog,
-    FlowServer,
     IdempotencyStore,
-    MemoryStore,
     json_encoding,
 )
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.catalog import Flows
-from holon_actors.serving.lifecycle import FlowServing
+from holon_actors.serving.lifecycle import (
+    FlowServing,
+    check_first_start,
+    default_engine,
+    flow_server,
+)
 from holon_actors.serving.shield import whole
+from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import parse_size
 
 if TYPE_CHECKING:
@@ -33,8 +35,6 @@ if TYPE_CHECKING:
 
 __all__ = ["GrpcServer", "server_credentials"]
 
-MAX_CONCURRENCY = 200
-QUEUE_SIZE = 200
 STOP_S = 1.0  # for answers on their way, and for those who watch the health
 
 
@@ -84,7 +84,7 @@ class GrpcServer(FlowServing):
         self._tokens = BearerTokens(tokens)
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
-        self._engine = engine or Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
+        self._engine = engine or default_engine()
         self._listener: grpc.aio.Server | None = None
         self._changing = asyncio.Lock()  # held by `start` and `stop`
 
@@ -93,8 +93,7 @@ class GrpcServer(FlowServing):
         `ConfigError` if the server has started before.
         """
         async with self._changing:
-            if self._listener is not None:
-                raise ConfigError("GrpcServer has started before: make a new one")
+            check_first_start("GrpcServer", has_started=self._listener is not None)
             _check_free(self.host, self.port)
             await self._start_engine()
             try:
@@ -104,14 +103,14 @@ class GrpcServer(FlowServing):
                 raise
 
     async def _listen(self) -> None:
-        clock = asyncio.get_running_loop().time
-        flows = FlowServer(
+        loop = asyncio.get_running_loop()
+        flows = flow_server(
             self._catalog,
             self._engine,
-            clock=clock,
-            rng=random.Random(),  # noqa: S311  # of trace ids
-            store=self._store or MemoryStore(clock),
+            loop,
+            store=self._store,
             encoding=json_encoding,
+            external=True,
         )
         server = self._listener = self._methods.server(flows, self._max_body, self._tokens)
         try:

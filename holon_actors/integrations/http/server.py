@@ -6,7 +6,6 @@ import asyncio
 import json
 import logging
 import os
-import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
@@ -23,17 +22,22 @@ from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.openapi import openapi
 from holon_actors.integrations.http.problems import problem
 from holon_actors.runtime import Engine
-from holon_actors.runtime.options import check_seconds
 from holon_actors.serving import (
     Catalog,
-    FlowServer,
     IdempotencyStore,
     MemoryStore,
     json_encoding,
 )
 from holon_actors.serving.catalog import ServedFlow
-from holon_actors.serving.lifecycle import DRAIN_S, FlowServing
+from holon_actors.serving.lifecycle import (
+    DRAIN_S,
+    FlowServing,
+    check_first_start,
+    default_engine,
+    flow_server,
+)
 from holon_actors.serving.shield import whole
+from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import parse_duration, parse_size
 
 if TYPE_CHECKING:
@@ -43,8 +47,6 @@ if TYPE_CHECKING:
 
 __all__ = ["HttpServer"]
 
-MAX_CONCURRENCY = 200
-QUEUE_SIZE = 200
 IDLE_S = 75.0  # of a connection between requests, or within the headers of one
 LINGER_S = 2.0  # for the rest of a request that was refused, so that its sender reads why
 SEND_S = 3.0  # for answers that are still being read once all flows have ended
@@ -99,7 +101,7 @@ class HttpServer(FlowServing):
         for path, each in named:
             self._add(path, each)
         self._given_engine = engine
-        self._engine = engine or _new_engine()
+        self._engine = engine or default_engine()
         self._store = idempotency_store
         self._memory: MemoryStore | None = None
         check_seconds("drain_delay", drain_delay)
@@ -202,13 +204,9 @@ class HttpServer(FlowServing):
     def _open(self) -> FlowApp:
         """Answer calls from now on."""
         self._memory = self._memory or MemoryStore(_loop_time)
-        server = FlowServer(
-            self._catalog,
-            self._engine,
-            clock=asyncio.get_running_loop().time,
-            rng=random.Random(),  # noqa: S311  # of trace ids
-            store=self._store or self._memory,
-            encoding=json_encoding,
+        loop, store = asyncio.get_running_loop(), self._store or self._memory
+        server = flow_server(
+            self._catalog, self._engine, loop, store=store, encoding=json_encoding, external=True
         )
         self._begin(server)
         self._app = FlowApp(server, self._routes, timeout_max=self._max_timeout_s)
@@ -220,7 +218,7 @@ class HttpServer(FlowServing):
         if self._loop is not None and (self._loop is loop or not self._loop.is_closed()):
             return
         if self._given_engine is None and self._engine.state != "new":
-            self._engine = _new_engine()
+            self._engine = default_engine()
         self._started_engine = False
         self._keeper = None
         self._loop = loop
@@ -262,8 +260,7 @@ class HttpServer(FlowServing):
         if the server has started before.
         """
         async with self._changing:
-            if self._runner is not None:
-                raise ConfigError("HttpServer has started before: make a new one")
+            check_first_start("HttpServer", has_started=self._runner is not None)
             if self._is_leaving:  # it was stopped before it had started
                 self._loop = None
             await self._listen()
@@ -336,10 +333,6 @@ class HttpServer(FlowServing):
         """Stop at the end of an ASGI application. It may be started again, as tests do."""
         await self.stop()
         self._loop = None
-
-
-def _new_engine() -> Engine:
-    return Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
 
 
 def _loop_time() -> float:

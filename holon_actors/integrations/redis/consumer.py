@@ -16,8 +16,8 @@ from holon_actors.integrations.consuming.settings import (
 from holon_actors.integrations.redis.connection import connect
 from holon_actors.integrations.redis.source import RedisSource
 from holon_actors.runtime import Engine, PriorityLevel
-from holon_actors.runtime.options import check_seconds
 from holon_actors.serving import IdempotencyStore
+from holon_actors.typed_values.setting_checks import check_seconds
 
 __all__ = ["RedisStreamConsumer"]
 

@@ -13,7 +13,7 @@ from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.freeing import free
 from holon_actors.integrations.redis.scripts import LOCK, RENEW
-from holon_actors.runtime.options import check_seconds
+from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["LockLost", "RedisLock"]

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import dataclass
 
-from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import check_fraction, require
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["BalancerSettings"]
@@ -34,17 +33,15 @@ class BalancerSettings:
 
     def __post_init__(self) -> None:
         for name in _POSITIVE:
-            self._check(name, getattr(self, name) > 0, "more than 0")
+            self._require(name, getattr(self, name) > 0, "a number above 0")
         for name in ("panic_share", "eject_share_max"):
-            self._check(name, 0 <= getattr(self, name) <= 1, "from 0 to 1")
-        self._check("load_factor", self.load_factor > 1, "more than 1")
-        self._check("rest_max", self.rest_max >= self.rest, f"at least rest={self.rest}")
-        self._check("slow_start", self.slow_start >= 0, "at least 0")
+            check_fraction(f"BalancerSettings({name})", getattr(self, name))
+        self._require("load_factor", self.load_factor > 1, "a number above 1")
+        self._require("rest_max", self.rest_max >= self.rest, f"at least rest={self.rest}")
+        self._require("slow_start", self.slow_start >= 0, "a number of at least 0")
 
-    def _check(self, name: str, holds: bool, expected: str) -> None:
-        value = getattr(self, name)
-        if not holds or math.isnan(value):
-            raise ConfigError(f"BalancerSettings({name}={value}): {expected}")
+    def _require(self, name: str, is_valid: bool, expected: str) -> None:
+        require(f"BalancerSettings({name})", getattr(self, name), is_valid, expected)
 
 
 _POSITIVE = (

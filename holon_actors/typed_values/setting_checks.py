@@ -1,0 +1,78 @@
+"""Checks of settings. Each raises a `ConfigError` that names the setting and the valid values:
+
+    retry(max_retries=-1): expected an integer of at least 0
+
+`setting` is a name, such as "timeout", or a name with its owner, such as "retry(max_retries)".
+Combinators import this module, so it must stay quick to import: no pydantic, no asyncio.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from math import isfinite
+from typing import Any
+
+from holon_actors.errors import ConfigError
+
+__all__ = [
+    "check_finite_seconds",
+    "check_fraction",
+    "check_integer",
+    "check_number",
+    "check_one_of",
+    "check_seconds",
+    "invalid_setting",
+    "require",
+]
+
+
+def invalid_setting(setting: str, value: object, expected: str) -> ConfigError:
+    """Return the error for a setting whose value is not what `expected` describes."""
+    given = f"{setting[:-1]}={value!r})" if setting.endswith(")") else f"{setting}={value!r}"
+    return ConfigError(f"{given}: expected {expected}")
+
+
+def require(setting: str, value: object, is_valid: bool, expected: str) -> None:
+    """Reject the value unless `is_valid`."""
+    if not is_valid:
+        raise invalid_setting(setting, value, expected)
+
+
+def check_integer(setting: str, value: object, least: int) -> None:
+    """Accept an integer of at least `least`, but no bool."""
+    if isinstance(value, bool) or not isinstance(value, int) or value < least:
+        raise invalid_setting(setting, value, f"an integer of at least {least}")
+
+
+def check_number(setting: str, value: object) -> None:
+    """Accept any int or float, but no bool."""
+    require(setting, value, _is_number(value), "a number")
+
+
+def check_fraction(setting: str, value: float) -> None:
+    """Accept a probability or a share."""
+    require(setting, value, 0 <= value <= 1, "a number from 0 to 1")
+
+
+def check_seconds(setting: str, value: object) -> None:
+    """Accept a duration from 0 to infinity."""
+    if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
+        raise invalid_setting(setting, value, "a number of seconds of at least 0")
+
+
+def check_finite_seconds(setting: str, value: Any, *, zero: bool = False) -> float:
+    """Accept a finite duration above 0, or with `zero` also of 0. Return it as a float."""
+    is_valid = _is_number(value) and isfinite(value) and (value >= 0 if zero else value > 0)
+    bound = "of at least 0" if zero else "above 0"
+    require(setting, value, is_valid, f"a finite number of seconds {bound}")
+    return float(value)
+
+
+def check_one_of(setting: str, value: object, names: Collection[str]) -> None:
+    """Accept one of the strings in `names`."""
+    if not isinstance(value, str) or value not in names:
+        raise invalid_setting(setting, value, f"one of {', '.join(names)}")
+
+
+def _is_number(value: object) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool)
