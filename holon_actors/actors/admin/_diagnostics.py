@@ -13,6 +13,7 @@ from dataclasses import asdict
 from importlib.metadata import PackageNotFoundError, version
 from typing import TYPE_CHECKING, Any
 
+import holon_actors
 from holon_actors.util.cgroups import available_cores
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ _PACKAGES = ("holon-actors", "pyzmq", "msgpack", "pydantic", "pykka", "uvloop")
 
 def version_of(package: str) -> str | None:
     """Return the version of an installed package, or None."""
+    if package == "holon-actors":  # the code that runs, whatever has been installed since
+        return holon_actors.__version__
     try:
         return version(package)
     except PackageNotFoundError:
@@ -97,6 +100,7 @@ def members_of(system: ActorSystem) -> list[dict[str, Any]]:
             "address": member.address,
             "state": str(member.state),
             "incarnation": member.incarnation,
+            "version": member.version,
         }
         for member in system.cluster._members()  # `members` would wait for the loop
     ]

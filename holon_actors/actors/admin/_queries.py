@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+import holon_actors
 from holon_actors.actors.admin import _diagnostics, _stacks
 from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of, walk
 from holon_actors.actors.admin._detail import detail_of
@@ -140,7 +141,7 @@ class QueryHandler:
             system=system.name,
             endpoint=system.endpoint,
             pid=os.getpid(),
-            version=_diagnostics.version_of("holon-actors") or "unknown",
+            version=holon_actors.__version__,
             python=sys.version.split()[0],
             uptime_s=system.clock() - self._since,
             actors=system.statistics().actors,

@@ -14,8 +14,10 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Callable, Coroutine
+from dataclasses import field
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import holon_actors
 from holon_actors.actors.cluster.effects import MembershipEffects
 from holon_actors.actors.cluster.errors import ClusterUnreachable, InvalidGossip, UnknownMember
 from holon_actors.actors.cluster.events import event_of
@@ -23,7 +25,7 @@ from holon_actors.actors.cluster.member import Member, member_of
 from holon_actors.actors.cluster.messages import Message
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
-from holon_actors.actors.cluster.wire import pack, unpack
+from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
@@ -80,6 +82,7 @@ class Cluster:
             system.rng,
             system.clock(),
             self._heard_at,
+            version=holon_actors.__version__,
         )
         self._agent = system._spawn_own(Agent, self._take, name="cluster")
 
@@ -135,7 +138,9 @@ class Cluster:
     def _members(self) -> list[Member]:
         system = self._system
         if self._core is None:
-            return [Member(system.name, None, "alive", system.incarnation)]
+            return [
+                Member(system.name, None, "alive", system.incarnation, holon_actors.__version__)
+            ]
         return sorted(
             (member_of(record) for record in self._core.members),
             key=lambda member: (member.name, member.address or ""),
@@ -255,12 +260,12 @@ class Cluster:
 
     # --- the core's input and effects ---
 
-    def _take(self, body: object, sender: ActorRef[Any]) -> None:
+    def _take(self, packed: ClusterMessage, sender: ActorRef[Any]) -> None:
         source = sender.address.endpoint
         if self._core is None or self._closed or source is None:
             return
         try:
-            message = unpack(source, body, self._settings.members_max)
+            message = unpack(source, packed.body, self._settings.members_max, packed.versions)
         except InvalidGossip as error:
             self._system._remote.log.refused(source, str(error))
             return
@@ -311,7 +316,7 @@ class Cluster:
                 self._refs.clear()
             where = Address(name, PATH, None, address)
             ref = self._refs[address, name] = self._system._remote.ref(where)
-        ref.tell(ClusterMessage(pack(message)), self._agent)
+        ref.tell(ClusterMessage(pack(message), pack_versions(message)), self._agent)
 
     def _heard_at(self, address: str) -> float:
         """Return when the link with `address` last received a packet of any kind."""
@@ -327,16 +332,19 @@ class ClusterMessage(DeadLetterSuppression):
     """A packed membership message. Such messages are also sent to nodes that may be dead."""
 
     body: list[Any]
+    # Left out of simulation traces, so that a fingerprint does not change with each release.
+    versions: list[Any] = field(default_factory=list, metadata={"traced": False})
 
 
 class Agent(Actor):
-    """The actor `/system/cluster`: passes the body and the sender of each membership message to
-    `take`. It keeps no state, so a restart loses nothing.
+    """The actor `/system/cluster`: passes each membership message and its sender to `take`.
+
+    It keeps no state, so a restart loses nothing.
     """
 
-    def __init__(self, take: Callable[[object, ActorRef[Any]], None]) -> None:
+    def __init__(self, take: Callable[[ClusterMessage, ActorRef[Any]], None]) -> None:
         self._take = take
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         if isinstance(message, ClusterMessage) and sender is not None:
-            self._take(message.body, sender)
+            self._take(message, sender)

@@ -7,6 +7,7 @@ arrive in any order, and more than once.
 - Within an incarnation, `left` and `down` are final.
 - A higher refutation number replaces a lower number. Only the member itself raises its number, to
   refute a suspicion. At the same number `suspect` wins over `alive`, and accusations add up.
+- Within an incarnation, a known version wins over None: nodes of 0.1.0 relay records without it.
 
 An accusation is the vote of one member, with the number of members that the accuser knew at the
 time. The majority is counted over the largest of these numbers. `quorum` has the rules for votes.
@@ -49,6 +50,7 @@ class MemberRecord:
     voter: bool = False
     witnesses: tuple[str, ...] = ()  # sorted; invariant: empty for a voter
     votes: tuple[Vote, ...] = ()  # sorted; invariant: empty unless suspect
+    version: str | None = None  # of Holon; not in the digest, which 0.1.0 must compute alike
 
     @property
     def present(self) -> bool:
@@ -57,11 +59,13 @@ class MemberRecord:
 
     def ended(self, state: State) -> MemberRecord:
         """Return the final record of this incarnation. Its form is the same on all nodes."""
-        return MemberRecord(self.address, self.name, self.incarnation, 0, state)
+        return MemberRecord(
+            self.address, self.name, self.incarnation, 0, state, version=self.version
+        )
 
     def again(self) -> MemberRecord:
         """Return the record of the node's next incarnation."""
-        return MemberRecord(self.address, self.name, self.incarnation + 1)
+        return MemberRecord(self.address, self.name, self.incarnation + 1, version=self.version)
 
     def accused(self, vote: Vote) -> MemberRecord:
         """Return the record with one more accusation."""
@@ -82,16 +86,19 @@ def merge(one: MemberRecord, other: MemberRecord) -> MemberRecord:
         return one
     if one.incarnation != other.incarnation:
         return max(one, other, key=lambda record: record.incarnation)
+    version = max(one.version, other.version, key=lambda text: text or "")
     high = max(one, other, key=lambda record: RANKS[record.state])
     if not high.present:
-        return high.ended(high.state)
+        return replace(high.ended(high.state), version=version)
     base = max(one, other, key=lambda record: record.refutation)
     state, votes = base.state, base.votes
     if one.refutation == other.refutation:
         state, votes = high.state, _union(one.votes, other.votes)
     voter = one.voter or other.voter
     witnesses = () if voter else tuple(sorted({*one.witnesses, *other.witnesses}))
-    return replace(base, state=state, votes=votes, voter=voter, witnesses=witnesses)
+    return replace(
+        base, state=state, votes=votes, voter=voter, witnesses=witnesses, version=version
+    )
 
 
 def _union(some: tuple[Vote, ...], more: tuple[Vote, ...]) -> tuple[Vote, ...]:

@@ -56,12 +56,14 @@ class Swim:
         rng: RandomSource,
         now: float,
         heard_at: Callable[[str], float] = lambda _: -NEVER,
+        *,
+        version: str | None = None,
     ) -> None:
         self._settings = settings
         self._rng = rng
         self._send: list[tuple[str, Message]] = []
         self._welcomed: list[int] = []
-        self._view = View(address, name, incarnation, settings, now)
+        self._view = View(MemberRecord(address, name, incarnation, version=version), settings, now)
         self._detector = Detector(self._view, settings, rng, self._post, heard_at, now)
         self._suspicion_poll = SuspicionPoll(self._view, settings, self._post)
         self._joins: dict[int, tuple[str, float]] = {}  # seed and time of the next attempt

@@ -32,10 +32,8 @@ _BECAME: dict[State, ChangeKind] = {
 class View:
     """The member table of a node, with conclusions. Invariant: `me` is alive or has left."""
 
-    def __init__(
-        self, address: str, name: str, incarnation: int, settings: SwimSettings, now: float
-    ) -> None:
-        self.address = address
+    def __init__(self, me: MemberRecord, settings: SwimSettings, now: float) -> None:
+        self.address = me.address
         self.table = MemberTable(settings.members_max)
         self.broadcasts = BroadcastQueue(settings.spread)
         self.changes: list[Announcement] = []
@@ -44,9 +42,9 @@ class View:
         self.to_poll: list[str] = []  # suspects that are due for a poll
         self.joining = False
         self._settings = settings
-        self._stamp = incarnation
+        self._stamp = me.incarnation
         self._settled = -1
-        self.table.learn(MemberRecord(address, name, incarnation), now)
+        self.table.learn(me, now)
 
     @property
     def me(self) -> MemberRecord:
@@ -79,7 +77,7 @@ class View:
         elif not record.present:
             self._return_as_new(now)
         else:
-            merged = merge(me, record)
+            merged = merge(me, replace(record, version=me.version))
             if merged.state == "suspect":
                 self.refutations += 1
                 merged = replace(merged, state="alive", votes=(), refutation=merged.refutation + 1)

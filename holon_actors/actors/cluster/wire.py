@@ -1,14 +1,17 @@
 """Converts membership messages to plain lists, numbers and text, and back.
 
 Data from a peer is checked for types, ranges, sizes and normal form before any part is used, and
-the core relies on these checks. `unpack(source, pack(message))` returns an equal message.
+the core relies on these checks. `unpack` makes an equal message from `pack` and `pack_versions`.
+
+The members' versions are sent beside the body, not in its records: 0.1.0 rejects a record with a
+ninth item, but ignores a message field that has a default.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from itertools import pairwise
 from typing import Any, TypeAlias
 
@@ -30,7 +33,7 @@ from holon_actors.actors.cluster.record import NUMBER_MAX, RANKS, MemberRecord, 
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import check_name
 
-__all__ = ["pack", "unpack"]
+__all__ = ["pack", "pack_versions", "unpack"]
 
 Plain: TypeAlias = list[Any]
 
@@ -52,6 +55,7 @@ _STATES: tuple[State, ...] = tuple(RANKS)
 _TEXT_MAX = 512  # characters of an address
 # The endpoint in an address: visible ASCII without the separators of addresses.
 _ENDPOINT = re.compile(rf"[^\x00-\x20/@#\x7f-\U0010ffff]{{1,{_TEXT_MAX}}}")
+_VERSION = re.compile(r"[!-~]{1,64}")
 
 
 def pack(message: Message) -> Plain:
@@ -62,6 +66,11 @@ def pack(message: Message) -> Plain:
         [_pack_record(record) for record in message.records],
         *(getattr(message, name) for name in names),
     ]
+
+
+def pack_versions(message: Message) -> Plain:
+    """Return the version in each record of the message, in the order of the records."""
+    return [record.version for record in message.records]
 
 
 def _pack_record(record: MemberRecord) -> Plain:
@@ -77,13 +86,16 @@ def _pack_record(record: MemberRecord) -> Plain:
     ]
 
 
-def unpack(source: str, plain: object, members_max: int) -> Message:
+def unpack(
+    source: str, plain: object, members_max: int, versions: Sequence[object] = ()
+) -> Message:
     """Return the message that `plain`, received from `source`, encodes.
 
-    Lists may have up to `members_max` items. Raises `InvalidGossip` if `plain` is no valid message.
+    Lists may have up to `members_max` items. `versions` is empty if the sender runs 0.1.0. Raises
+    `InvalidGossip` if the data is not a valid message.
     """
     try:
-        return _unpack(source, plain, members_max)
+        return _unpack(source, plain, members_max, versions)
     except _Unfit as unfit:
         raise InvalidGossip(source, str(unfit)) from None
 
@@ -92,7 +104,7 @@ class _Unfit(Exception):
     """Invalid data, with the reason. `unpack` turns it into an `InvalidGossip`."""
 
 
-def _unpack(source: str, plain: object, most: int) -> Message:
+def _unpack(source: str, plain: object, most: int, versions: Sequence[object]) -> Message:
     code, records, *rest = _list(plain, 2, 8)
     kind = _KINDS[_number(code, len(_KINDS) - 1)]
     member_records = tuple(_unpack_record(item, most) for item in _list(records, 1, most))
@@ -101,7 +113,19 @@ def _unpack(source: str, plain: object, most: int) -> Message:
     _check(len(rest) == len(checks), f"{kind.__name__} has {len(checks)} fields")
     names = (field.name for field in fields(kind) if field.name != "records")
     given = {name: check(value) for name, check, value in zip(names, checks, rest, strict=True)}
-    return kind(**given, records=member_records)
+    return kind(**given, records=_with_versions(member_records, versions))
+
+
+def _with_versions(
+    records: tuple[MemberRecord, ...], versions: Sequence[object]
+) -> tuple[MemberRecord, ...]:
+    if not versions:
+        return records
+    _check(len(versions) == len(records), "expected one version for each record")
+    return tuple(
+        replace(record, version=_version(version))
+        for record, version in zip(records, versions, strict=True)
+    )
 
 
 def _unpack_record(plain: object, most: int) -> MemberRecord:
@@ -167,6 +191,12 @@ def _name(value: object) -> str:
         return check_name(_text(value))
     except InvalidAddress as error:
         raise _Unfit(str(error)) from None
+
+
+def _version(value: object) -> str | None:
+    if value is None or (isinstance(value, str) and _VERSION.fullmatch(value)):
+        return value
+    raise _Unfit("expected a version of up to 64 visible ASCII characters")
 
 
 def _flag(value: object) -> bool:

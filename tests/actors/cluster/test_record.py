@@ -8,12 +8,13 @@ from hypothesis import strategies as st
 from holon_actors.actors.cluster.record import FINAL, RANKS, MemberRecord, Vote, merge
 
 NAMES = st.sampled_from(["a", "b", "c"])
+VERSIONS = st.sampled_from([None, "0.2.0", "0.3.0"])
 
 
 @st.composite
 def records(draw: st.DrawFn) -> MemberRecord:
     state = draw(st.sampled_from(list(RANKS)))
-    record = MemberRecord("s", "S", draw(st.integers(1, 2)))
+    record = MemberRecord("s", "S", draw(st.integers(1, 2)), version=draw(VERSIONS))
     if state in FINAL:
         return record.ended(state)
     voter = draw(st.booleans())
@@ -30,6 +31,7 @@ def records(draw: st.DrawFn) -> MemberRecord:
         voter,
         () if voter else tuple(sorted(draw(st.sets(NAMES)))),
         tuple(sorted(votes.values())) if state == "suspect" else (),
+        record.version,
     )
 
 

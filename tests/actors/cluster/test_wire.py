@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.errors import InvalidGossip
 from holon_actors.actors.cluster.messages import Message, Ping, Poll, Sync
 from holon_actors.actors.cluster.record import MemberRecord, Vote
-from holon_actors.actors.cluster.wire import pack, unpack
+from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
 
 ME = MemberRecord("me:1", "ME", 7, 2, voter=True)
 SUSPECT = MemberRecord("s:1", "S", 5).accused(Vote("me:1", 9, 3)).witnessed("me:1")
@@ -35,6 +36,19 @@ SAMPLES: tuple[Message, ...] = (
 @pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
 def test_a_message_comes_back_as_it_was(message: Message) -> None:
     assert unpack("me:1", pack(message), 10) == message
+
+
+def test_versions_are_sent_beside_a_body_that_does_not_change() -> None:
+    records = (replace(ME, version="0.2.0"), SUSPECT, replace(RECORDS[2], version="1.0rc1+x"))
+    message = Ping(1, records)
+    assert pack(message) == pack(Ping(1, RECORDS))
+    assert unpack("me:1", pack(message), 10, pack_versions(message)) == message
+
+
+@pytest.mark.parametrize("versions", [["1", "2"], [1], [""], ["1\n"], ["1" * 65], [["1"]]])
+def test_invalid_versions_are_rejected(versions: list[Any]) -> None:
+    with pytest.raises(InvalidGossip, match="version"):
+        unpack("me:1", pack(Ping(1, (ME,))), 10, versions)
 
 
 def test_a_message_speaks_for_its_sender_only() -> None:

@@ -10,9 +10,13 @@ from typing import Any
 
 import pytest
 
+import holon_actors
 from holon_actors import ActorSystem
 from tests.actors.remote import visitor
-from tests.support.last_release import THIS_VERSION, Release
+from tests.support.last_release import THIS_VERSION, Release, unpack_release
+from tests.support.waiting import until
+
+SECOND_RELEASE = "938fbbad141b"  # also 0.1.0
 
 
 class Other:
@@ -24,8 +28,12 @@ class Other:
 
     async def order(self, verb: str, endpoint: str | None) -> Any:
         """Let the node visit or join another one, and return what it reports."""
+        return await self.ask(f"{verb} tcp://{endpoint}")
+
+    async def ask(self, line: str) -> Any:
+        """Send the node a line, and return its reply."""
         assert self.process.stdin is not None
-        self.process.stdin.write(f"{verb} tcp://{endpoint}\n".encode())
+        self.process.stdin.write(f"{line}\n".encode())
         return json.loads(await _line(self.process))
 
 
@@ -55,19 +63,36 @@ async def _running(release: Release) -> AsyncIterator[Other]:
         transport._transport.close()
 
 
-@pytest.fixture(params=["last release", "this version"])
-async def other(request: pytest.FixtureRequest) -> AsyncIterator[Other]:
-    last = request.param == "last release"
-    release = request.getfixturevalue("last_release") if last else THIS_VERSION
+@pytest.fixture(scope="module")
+def second_release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    release = unpack_release(tmp_path_factory.mktemp("release"), SECOND_RELEASE)
+    if release is None:
+        pytest.skip(f"the history of the repository does not have {SECOND_RELEASE}")
+    return release
+
+
+@pytest.fixture(params=["last_release", "second_release", "this_version"])
+def release(request: pytest.FixtureRequest) -> Release:
+    this = request.param == "this_version"
+    found: Release = THIS_VERSION if this else request.getfixturevalue(request.param)
+    return found
+
+
+@pytest.fixture
+async def other(release: Release) -> AsyncIterator[Other]:
     async with _running(release) as node:
         yield node
 
 
+def _system(name: str) -> ActorSystem:
+    return ActorSystem(
+        name, bind="tcp://127.0.0.1:0", heartbeat=visitor.HEARTBEAT, attach=False, slow_handler=60
+    )
+
+
 @pytest.fixture
 async def here() -> AsyncIterator[ActorSystem]:
-    async with ActorSystem(
-        "here", bind="tcp://127.0.0.1:0", heartbeat=visitor.HEARTBEAT, attach=False
-    ) as system:
+    async with _system("here") as system:
         visitor.open_up(system)
         yield system
 
@@ -90,5 +115,25 @@ async def test_the_other_node_can_join_a_cluster_here(here: ActorSystem, other: 
 async def test_this_version_can_join_a_cluster_of_the_other_node(
     here: ActorSystem, other: Other
 ) -> None:
-    await here.cluster.join(other.url)
+    await here.cluster.join(other.url, 60)
     assert await visitor.members(here, 2) == ["here", "other"]
+
+
+async def test_nodes_that_meet_through_the_other_node_learn_all_versions_without_a_warning(
+    here: ActorSystem, other: Other, release: Release, caplog: pytest.LogCaptureFixture
+) -> None:
+    ours = holon_actors.__version__
+    expected = {"here": ours, "late": ours, "other": ours if release is THIS_VERSION else None}
+
+    def versions(system: ActorSystem) -> dict[str, str | None]:
+        return {member.name: member.version for member in system.cluster.members}
+
+    async with _system("late") as late:
+        problems = visitor.problems_of(here), visitor.problems_of(late)
+        await here.cluster.join(other.url, 60)
+        await late.cluster.join(other.url, 60)
+        await until(lambda: versions(here) == versions(late) == expected, 50)
+        assert await other.ask("members 3") == ["here", "late", "other"]
+        assert await other.ask("problems") == []
+        assert problems == ([], [])
+        assert not caplog.records

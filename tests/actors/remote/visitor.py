@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import sys
 from typing import Any
 
@@ -17,6 +18,8 @@ from holon_actors import (
     ActorError,
     ActorSystem,
     Bounded,
+    DeadLetter,
+    LinkDown,
     Request,
     Terminated,
     message,
@@ -24,7 +27,7 @@ from holon_actors import (
 )
 from tests.support.waiting import until
 
-HEARTBEAT = 0.4
+HEARTBEAT = 20.0  # a link survives 30 s of silence
 SENDS = 300
 
 
@@ -82,11 +85,11 @@ def open_up(system: ActorSystem) -> None:
 
 async def visit(system: ActorSystem, url: str) -> dict[str, Any]:
     """Use every feature of links at the node at `url`, and return what came of it."""
-    peer = await system.connect(url)
+    peer = await system.connect(url, 60)
     found: dict[str, Any] = {}
 
     async def notes(ref: Any) -> list[int]:
-        return list(await ref.ask(Notes(), timeout=20))
+        return list(await ref.ask(Notes(), timeout=60))
 
     tells, sends, narrow = (
         system.ref(f"holon://{peer.name}@{peer.endpoint}/user/{name}")
@@ -103,14 +106,14 @@ async def visit(system: ActorSystem, url: str) -> dict[str, Any]:
     spawned: Any = await system.spawn_remote(url, Notebook, 7)
     found["spawned"] = await notes(spawned)
     try:
-        await spawned.ask(End(), timeout=20)
+        await spawned.ask(End(), timeout=60)
     except ValueError as error:
         found["failed"] = str(error)
     ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
     system.spawn(Witness, spawned, ended)
     await notes(spawned)  # the watch has arrived
     spawned.stop()
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         found["ended"] = await ended
     try:
         await spawned.send(Note(1))
@@ -137,22 +140,44 @@ async def members(system: ActorSystem, count: int) -> list[str]:
     return sorted(member.name for member in system.cluster.members)
 
 
+def problems_of(system: ActorSystem) -> list[str]:
+    """Return a list that collects the system's dead letters and lost links from now on."""
+    problems: list[str] = []
+    system.events.subscribe((DeadLetter, LinkDown), lambda event: problems.append(repr(event)))
+    return problems
+
+
+class _Warnings(logging.Handler):
+    def __init__(self, found: list[str]) -> None:
+        super().__init__(logging.WARNING)
+        self._found = found
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self._found.append(record.getMessage())
+
+
 async def _serve(name: str) -> None:
     reader = asyncio.StreamReader()
     loop = asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     async with ActorSystem(
-        name, bind="tcp://127.0.0.1:0", heartbeat=HEARTBEAT, attach=False
+        name, bind="tcp://127.0.0.1:0", heartbeat=HEARTBEAT, attach=False, slow_handler=60
     ) as system:
         open_up(system)
+        problems = problems_of(system)
+        logging.getLogger().addHandler(_Warnings(problems))
         print(system.endpoint, flush=True)  # noqa: T201
         while line := (await reader.readline()).decode().split():
             match line:
                 case ["visit", url]:
                     found: Any = await visit(system, url)
                 case ["join", url]:
-                    await system.cluster.join(url)
+                    await system.cluster.join(url, 60)
                     found = await members(system, 2)
+                case ["members", count]:
+                    found = await members(system, int(count))
+                case ["problems"]:
+                    found = problems
             print(json.dumps(found), flush=True)  # noqa: T201
 
 
