@@ -21,7 +21,7 @@ from holon_actors.mesh.service_table import ServiceTable
 from holon_actors.mesh.streams import stream
 from holon_actors.mesh.views import described
 from holon_actors.runtime import RetryBudget
-from holon_actors.serving.lifecycle import Startable
+from holon_actors.serving.lifecycle import Startable, SystemUser
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.telemetry.tracer import hop
 
@@ -35,7 +35,7 @@ __all__ = ["Router"]
 TIMEOUT_S = 30.0
 
 
-class Router(Startable):
+class Router(SystemUser, Startable):
     """Sends calls to the nodes that serve a flow, and to others when those fail.
 
     Use it as `async with Router(discovery=...) as router:`. It knows the first nodes from then on.
@@ -70,10 +70,7 @@ class Router(Startable):
         self._discovery = discovery
         self._strategy = strategy
         self._settings = settings
-        self._own_system = system is None
-        self.system = system or ActorSystem(
-            name, security=security, insecure=insecure, heartbeat=heartbeat
-        )
+        self._use_system(system, name, security=security, insecure=insecure, heartbeat=heartbeat)
         self._table = ServiceTable(self._make_balancer, retry_budget)
         self._caller = Caller(self.system, self._table, timeout)
 
@@ -97,10 +94,7 @@ class Router(Startable):
         """End the links to the nodes. Calls under way end with `SystemNotRunning`."""
         actor, self._caller.actor = self._caller.actor, None
         self.system.remove_metrics(self._read_metrics)
-        if self._own_system:
-            await self.system.shutdown()
-        elif actor is not None:
-            actor.stop()
+        await self._release_system(actor)
 
     def _read_metrics(self, readings: Readings) -> None:
         read_router(self._table, readings)

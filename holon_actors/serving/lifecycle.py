@@ -1,21 +1,82 @@
-"""The life of whatever serves until it is ended: start, drain, stop, and `run` until a signal."""
+"""The lifecycle that all servers share: start, drain, stop, and `run` until a signal arrives."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Mapping
+import random
+from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from types import TracebackType
-from typing import Any, NoReturn, Self
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 
+from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.errors import ConfigError
+from holon_actors.flows.schema import prepare_input
 from holon_actors.runtime import Engine
-from holon_actors.serving.metrics import metrics_text, systems_of
-from holon_actors.serving.server import FlowServer
+from holon_actors.serving.catalog import Catalog, ServedFlow
+from holon_actors.serving.idempotency import IdempotencyStore, MemoryStore
+from holon_actors.serving.metrics import metrics_text
+from holon_actors.serving.server import TIMEOUT_S, FlowServer
 from holon_actors.serving.signals import wait_for_signal
 from holon_actors.serving.statistics import FlowStatistics
+from holon_actors.serving.stored_answers import Encoding
+from holon_actors.util.random_source import RandomSource
 
-__all__ = ["DRAIN_S", "FlowServing", "Lifecycle", "Startable"]
+if TYPE_CHECKING:
+    from holon_transports.security import Curve
+
+__all__ = [
+    "DRAIN_S",
+    "FlowHost",
+    "FlowServing",
+    "Lifecycle",
+    "Startable",
+    "SystemUser",
+    "check_first_start",
+    "default_engine",
+    "flow_server",
+]
 
 DRAIN_S = 30.0
+MAX_CONCURRENCY = 200
+QUEUE_SIZE = 200
+
+
+def default_engine() -> Engine:
+    """Return the engine of a server that was given none."""
+    return Engine(max_concurrency=MAX_CONCURRENCY, queue_size=QUEUE_SIZE)
+
+
+def flow_server(
+    catalog: Catalog,
+    engine: Engine,
+    loop: asyncio.AbstractEventLoop,
+    *,
+    rng: RandomSource | None = None,
+    keeps_keys: bool = True,
+    store: IdempotencyStore | None = None,
+    encoding: Encoding | None = None,
+    timeout: float = TIMEOUT_S,
+    external: bool = False,
+) -> FlowServer:
+    """Return a `FlowServer` on the clock of `loop`. Without a `store` it keeps idempotency keys in
+    memory, unless `keeps_keys` is false.
+    """
+    return FlowServer(
+        catalog,
+        engine,
+        clock=loop.time,
+        rng=rng or random.Random(),  # noqa: S311  # for trace ids
+        store=store or (MemoryStore(loop.time) if keeps_keys else None),
+        encoding=encoding,
+        timeout=timeout,
+        external=external,
+    )
+
+
+def check_first_start(server: str, *, has_started: bool) -> None:
+    """Raise `ConfigError` if the server with this name is started a second time."""
+    if has_started:
+        raise ConfigError(f"{server} has started before and cannot be restarted: create a new one")
 
 
 class Startable:
@@ -42,8 +103,50 @@ class Startable:
         await self.stop()
 
 
+class SystemUser:
+    """Runs on the actor system that it was given, or else creates one and shuts it down."""
+
+    system: ActorSystem
+    _own_system: bool
+
+    def _use_system(
+        self,
+        given: ActorSystem | None,
+        name: str,
+        *,
+        bind: str | None = None,
+        advertise: str | None = None,
+        security: Curve | None,
+        insecure: bool,
+        heartbeat: float,
+    ) -> None:
+        self._own_system = given is None
+        self.system = given or ActorSystem(
+            name,
+            bind=bind,
+            advertise=advertise,
+            security=security,
+            insecure=insecure,
+            heartbeat=heartbeat,
+        )
+
+    async def _release_system(self, actor: ActorRef[Any] | None = None) -> None:
+        """Shut down an own system. On a given one, stop only `actor`."""
+        if self._own_system:
+            await self.system.shutdown()
+        elif actor is not None:
+            actor.stop()
+
+
 class Lifecycle(Startable):
     """What serves until it is ended: it can also `drain`, and `run`."""
+
+    @property
+    def systems(self) -> tuple[ActorSystem, ...]:
+        """The actor systems on which the server handles calls. That of its engine is included once
+        the engine has started.
+        """
+        return (self.system,) if isinstance(self, SystemUser) else ()
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Take no new work, and wait for what is under way, for `timeout` seconds at most. Returns
@@ -54,7 +157,7 @@ class Lifecycle(Startable):
     async def serve_forever(self) -> NoReturn:
         """Wait until the caller is cancelled. Raises the cause if the server cannot go on."""
         await asyncio.get_running_loop().create_future()
-        raise AssertionError("nobody completes this future")
+        raise AssertionError("this future is never completed")
 
     async def run(self, drain_timeout: float = DRAIN_S) -> int:
         """Start, serve until SIGTERM or Ctrl-C, and end after a drain: `asyncio.run(server.run())`.
@@ -114,6 +217,15 @@ class FlowServing(Lifecycle):
         return self._server is not None and not self._is_leaving and self._server.ready
 
     @property
+    def systems(self) -> tuple[ActorSystem, ...]:
+        """The actor systems on which the server handles calls. That of its engine is included once
+        the engine has started.
+        """
+        if not hasattr(self._engine, "system"):  # an engine gets it as it starts
+            return super().systems
+        return tuple(dict.fromkeys((*super().systems, self._engine.system)))
+
+    @property
     def statistics(self) -> Mapping[str, FlowStatistics]:
         """The counts of this server's calls, by the flow's name."""
         return {} if self._server is None else self._server.statistics
@@ -122,7 +234,7 @@ class FlowServing(Lifecycle):
         """Return the counts as Prometheus text, with the metrics of the actor systems that the
         server uses.
         """
-        return metrics_text(self.statistics, systems_of(self))
+        return metrics_text(self.statistics, self.systems)
 
     async def _tell_end(self) -> None:
         """Tell those who send calls that others have to take them."""
@@ -143,3 +255,40 @@ class FlowServing(Lifecycle):
                 await self._tell_end()
                 await asyncio.sleep(self._drain_delay_s)
             return await self._server.drain(timeout)
+
+
+class FlowHost(SystemUser, FlowServing):
+    """A server on an actor system whose flows can change while it runs."""
+
+    _catalog: Catalog
+
+    async def register(
+        self,
+        name: str | None,
+        flow: Any,
+        *,
+        version: str | None = None,
+        tags: Iterable[str] | None = None,
+    ) -> None:
+        """Start serving a flow or function. Connected routers or coordinators are notified
+        immediately. Raises `ConfigError` if this version is already registered, or if an argument
+        has the wrong type.
+        """
+        served = self._catalog.add(name, flow, version=version, tags=tags)
+        prepare_input(served.flow)
+        self._on_flows_changed(added=(served,), removed=())
+
+    async def unregister(self, name: str, version: str | None = None) -> None:
+        """Stop serving one version of a flow, or all of them. Calls and batches in flight continue.
+        Raises `FlowNotServed`.
+        """
+        removed = [
+            served
+            for served in self._catalog
+            if served.name == name and version in (None, served.version)
+        ]
+        self._catalog.remove(name, version)
+        self._on_flows_changed(added=(), removed=removed)
+
+    def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:
+        raise NotImplementedError

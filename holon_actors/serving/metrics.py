@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.metrics import read_system
 from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
-__all__ = ["METRICS", "metrics_text", "read_flows", "systems_of"]
+__all__ = ["METRICS", "metrics_text", "read_flows"]
 
 CALLS = Metric(
     "holon_flow_calls_total",
@@ -24,18 +23,6 @@ SECONDS = Metric(
 )
 
 METRICS = (CALLS, UNDER_WAY, SECONDS)
-
-
-def systems_of(server: Any) -> tuple[ActorSystem, ...]:
-    """Return the actor systems of a server and of its engine, as far as they have started. Of
-    several servers in one, those of all.
-    """
-    parts = getattr(server, "_ways", None)
-    if parts is not None:
-        return tuple(dict.fromkeys(system for part in parts for system in systems_of(part)))
-    engine = getattr(server, "_engine", None)
-    own = getattr(server, "system", None), getattr(engine, "system", None)
-    return tuple(dict.fromkeys(each for each in own if isinstance(each, ActorSystem)))
 
 
 def metrics_text(

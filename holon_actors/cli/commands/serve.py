@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import AbstractAsyncContextManager
 
-    from holon_actors.cli.servers.server_group import ServerGroup, WayIn
+    from holon_actors.cli.servers.server_group import ProtocolServer, ServerGroup
 
 __all__ = ["command"]
 
@@ -126,7 +126,7 @@ def command(
                 "tokens": allowed,
                 "drain_delay": options["drain_delay"] or 0.0,
             }
-            found: dict[str, WayIn] = {}
+            found: dict[str, ProtocolServer] = {}
             if http is not None:
                 found["http"] = _http(http, tls, common, cors=cors, access_log=access_log)
             if grpc is not None:
@@ -136,10 +136,10 @@ def command(
             async with ServerGroup(engine, found) as servers:
                 yield servers
 
-    _serve_ways(make, sorted({flow.meta.name for flow in flows}), serving, as_json=as_json)
+    _serve_group(make, sorted({flow.meta.name for flow in flows}), serving, as_json=as_json)
 
 
-def _serve_ways(
+def _serve_group(
     make: Callable[[], AbstractAsyncContextManager[ServerGroup]],
     names: list[str],
     serving: ServingOptions,
@@ -207,7 +207,9 @@ def _context_of(files: Files) -> ssl.SSLContext:
     return context
 
 
-def _http(address: Address, tls: Files | None, common: dict[str, Any], **options: Any) -> WayIn:
+def _http(
+    address: Address, tls: Files | None, common: dict[str, Any], **options: Any
+) -> ProtocolServer:
     from holon_actors.integrations.http import HttpServer  # noqa: PLC0415  # an extra
 
     host, port = address
@@ -217,7 +219,7 @@ def _http(address: Address, tls: Files | None, common: dict[str, Any], **options
     return HttpServer(host=host, port=port, tls=context, **common, **options)
 
 
-def _grpc(address: Address, tls: Files | None, common: dict[str, Any]) -> WayIn:
+def _grpc(address: Address, tls: Files | None, common: dict[str, Any]) -> ProtocolServer:
     from holon_actors.integrations.grpc import GrpcServer, server_credentials  # noqa: PLC0415
 
     credentials = None if tls is None else server_credentials(*tls)

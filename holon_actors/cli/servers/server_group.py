@@ -7,16 +7,17 @@ from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import Any, Protocol
 
+from holon_actors.actors import ActorSystem
 from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
 from holon_actors.serving import FlowStatistics
 from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle
-from holon_actors.serving.metrics import metrics_text, systems_of
+from holon_actors.serving.metrics import metrics_text
 
-__all__ = ["ServerGroup", "WayIn"]
+__all__ = ["ProtocolServer", "ServerGroup"]
 
 
-class WayIn(AbstractAsyncContextManager[Any], Protocol):
+class ProtocolServer(AbstractAsyncContextManager[Any], Protocol):
     """A server of one protocol."""
 
     @property
@@ -25,53 +26,61 @@ class WayIn(AbstractAsyncContextManager[Any], Protocol):
     @property
     def statistics(self) -> Mapping[str, FlowStatistics]: ...
 
+    @property
+    def systems(self) -> tuple[ActorSystem, ...]: ...
+
     async def drain(self, timeout: float) -> int: ...
 
 
 class ServerGroup(Lifecycle):
     """Starts all servers, or none. The engine outlives them."""
 
-    def __init__(self, engine: Engine, ways: Mapping[str, WayIn]) -> None:
+    def __init__(self, engine: Engine, servers: Mapping[str, ProtocolServer]) -> None:
         self._engine = engine
-        self._by_protocol = ways
-        self._ways = tuple(ways.values())
+        self._by_protocol = servers
+        self._servers = tuple(servers.values())
         self._stack = AsyncExitStack()
 
     @property
     def addresses(self) -> dict[str, str]:
         """Where each protocol is spoken."""
-        return {name: _address_of(way) for name, way in self._by_protocol.items()}
+        return {name: _address_of(server) for name, server in self._by_protocol.items()}
 
     @property
     def ready(self) -> bool:
         """True while all servers take calls."""
-        return all(way.ready for way in self._ways)
+        return all(server.ready for server in self._servers)
+
+    @property
+    def systems(self) -> tuple[ActorSystem, ...]:
+        """The actor systems of all servers."""
+        return tuple(dict.fromkeys(each for server in self._servers for each in server.systems))
 
     def metrics(self) -> str:
         """Return the counts of all servers together, as Prometheus text."""
-        names = sorted({name for way in self._ways for name in way.statistics})
+        names = sorted({name for server in self._servers for name in server.statistics})
         return metrics_text(
             {
                 name: FlowStatistics.total(
-                    way.statistics[name] for way in self._ways if name in way.statistics
+                    server.statistics[name] for server in self._servers if name in server.statistics
                 )
                 for name in names
             },
-            systems_of(self),
+            self.systems,
         )
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Take no new calls anywhere, and wait for those under way. Returns the number of calls
+        """Take no new calls anywhere, and wait for those under server. Returns the number of calls
         that had to be cancelled.
         """
-        return sum(await asyncio.gather(*(way.drain(timeout) for way in self._ways)))
+        return sum(await asyncio.gather(*(server.drain(timeout) for server in self._servers)))
 
     async def start(self) -> None:
         """Start the engine, and then the servers."""
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self._engine)
-            for way in self._ways:
-                await stack.enter_async_context(way)
+            for server in self._servers:
+                await stack.enter_async_context(server)
             self._stack = stack.pop_all()
 
     async def stop(self) -> None:
@@ -79,6 +88,6 @@ class ServerGroup(Lifecycle):
         await self._stack.aclose()
 
 
-def _address_of(way: Any) -> str:
-    address: str = way.endpoint if isinstance(way, MeshNode) else way.address
+def _address_of(server: Any) -> str:
+    address: str = server.endpoint if isinstance(server, MeshNode) else server.address
     return address

@@ -13,7 +13,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, fields
-from typing import Any, NoReturn, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
 
 import click
 
@@ -22,7 +22,9 @@ from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options.configuration import config_option, option
 from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
 from holon_actors.serving.health import HealthServer
-from holon_actors.serving.metrics import systems_of
+
+if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
 
 __all__ = ["SERVING", "ServingOptions", "serve", "serving_options"]
 
@@ -54,6 +56,9 @@ class Server(Protocol):
 
     @property
     def ready(self) -> bool: ...
+
+    @property
+    def systems(self) -> tuple[ActorSystem, ...]: ...
 
     def metrics(self) -> str: ...
 
@@ -161,7 +166,7 @@ async def _end_tasks() -> None:
 @asynccontextmanager
 async def _traces(server: Server, options: ServingOptions) -> AsyncIterator[None]:
     """Send the traces of a server to a collector during the block, if they are wanted."""
-    systems = systems_of(server)
+    systems = server.systems
     if options.traces is None or not systems:
         yield
         return

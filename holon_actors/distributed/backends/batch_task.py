@@ -13,7 +13,6 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import cache
-from random import Random
 from threading import Lock, Thread
 from uuid import uuid4
 
@@ -24,6 +23,7 @@ from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunne
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer
+from holon_actors.serving.lifecycle import flow_server
 
 __all__ = ["Answers", "process_token", "run_batch"]
 
@@ -113,11 +113,8 @@ class _Host:
             server = self._servers.pop(key, None)
             if server is None:
                 catalog = Catalog({name: load_flow(code)})
-                server = FlowServer(
-                    *(catalog, self._engine),
-                    clock=self._loop.time,
-                    rng=Random(),  # noqa: S311  # for the ids of traces
-                    timeout=_TIMEOUT_S,
+                server = flow_server(
+                    catalog, self._engine, self._loop, keeps_keys=False, timeout=_TIMEOUT_S
                 )
             self._servers[key] = server
             if len(self._servers) > _FLOWS_MAX:

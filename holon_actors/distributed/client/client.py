@@ -9,7 +9,7 @@ from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
 from holon_actors.distributed.peer_link import checked_urls, is_protected
-from holon_actors.serving.lifecycle import Startable
+from holon_actors.serving.lifecycle import Startable, SystemUser
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 __all__ = ["CoordinatorClient"]
 
 
-class CoordinatorClient(Startable, JobApi):
-    """Runs flows on the workers of a cluster, with the verbs of `Coordinator`.
+class CoordinatorClient(SystemUser, Startable, JobApi):
+    """Runs flows on the workers of a cluster, with the same methods as `Coordinator`.
 
-    `coordinators` are their addresses; one that lives is enough to find the one that leads.
-    `security`, `insecure`, `heartbeat` and `name` are as for `ActorSystem`. `system` is one to use
-    instead of one of the client's own.
+    `coordinators` lists the coordinators' addresses; one reachable coordinator is enough to find
+    the leader. `security`, `insecure`, `heartbeat` and `name` are as for `ActorSystem`. `system` is
+    an existing actor system to use; by default the client creates its own.
     """
 
     def __init__(
@@ -37,21 +37,15 @@ class CoordinatorClient(Startable, JobApi):
     ) -> None:
         protected = is_protected(system, security, insecure)
         self._urls = checked_urls(coordinators, protected=protected)
-        self._own_system = system is None
-        self.system = system or ActorSystem(
-            name, security=security, insecure=insecure, heartbeat=heartbeat
-        )
+        self._use_system(system, name, security=security, insecure=insecure, heartbeat=heartbeat)
         self._actor: ActorRef[Any] | None = None
         self._contact = Contact(lambda: self.system.rng)
 
     async def start(self) -> None:
-        """Look for the coordinators."""
+        """Start connecting to the coordinators."""
         self._actor = self.system.spawn(ClientActor, self._contact, self._urls, None)
 
     async def stop(self) -> None:
-        """End the links. Jobs that are not durable end too."""
+        """Close the connections. Jobs that are not durable are cancelled."""
         self._contact.stop()
-        if self._own_system:
-            await self.system.shutdown()
-        elif self._actor is not None:
-            self._actor.stop()
+        await self._release_system(self._actor)

@@ -29,7 +29,7 @@ from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.balancing import StrategyName
-from holon_actors.serving.lifecycle import Lifecycle
+from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle, SystemUser
 from holon_actors.telemetry.metric_values import Readings
 
 if TYPE_CHECKING:
@@ -37,22 +37,20 @@ if TYPE_CHECKING:
 
 __all__ = ["Coordinator"]
 
-DRAIN_S = 30.0
 
+class Coordinator(SystemUser, Lifecycle, JobApi):
+    """Runs flows on workers for the duration of an `async with Coordinator(...)` block.
 
-class Coordinator(Lifecycle, JobApi):
-    """Runs flows on workers, from the begin of `async with Coordinator(...)` to its end.
-
-    - `workers`: addresses of workers to dial; `nodes` is the same. Others dial in, if `bind` is
-      given.
-    - `bind`: where workers and clients reach this coordinator.
-    - `backend`: the address of a Dask or Ray cluster to use instead of workers:
-      `dask://HOST:8786`, `ray://auto` or `ray://HOST:10001`.
-    - `strategy`: who gets the next tasks: "least-loaded", "round-robin", "random" or
+    - `workers`: the addresses of workers to connect to; `nodes` is an alias. With `bind`, other
+      workers can connect to the coordinator.
+    - `bind`: the address at which workers and clients reach this coordinator.
+    - `backend`: the address of a Dask or Ray cluster to use instead of workers: `dask://HOST:8786`,
+      `ray://auto` or `ray://HOST:10001`.
+    - `strategy`: the load balancing strategy: "least-loaded", "round-robin", "random" or
       "consistent-hash".
-    - `settings`: how tasks are spread, see `SchedulingSettings`.
+    - `settings`: how tasks are distributed, see `SchedulingSettings`.
     - `advertise`, `security`, `insecure`, `heartbeat`, `name`: as for `ActorSystem`.
-    - `system`: an actor system to use, instead of one of the coordinator's own.
+    - `system`: an existing actor system to use. By default the coordinator creates its own.
     """
 
     def __init__(
@@ -77,12 +75,16 @@ class Coordinator(Lifecycle, JobApi):
             url for urls in (workers, nodes) for url in checked_urls(urls, protected=protected)
         )
         if backend is not None and (self._workers or consensus is not None or bind is not None):
-            raise ConfigError("Coordinator(backend=...): without workers=, bind= and consensus=")
+            raise ConfigError(
+                "Coordinator(backend=...) cannot be combined with workers=, bind= or consensus="
+            )
         self._cluster = None if backend is None else cluster_at(backend)
         if backend is None and not self._workers and bind is None and system is None:
-            raise ConfigError("Coordinator(...): workers= to dial, or bind= for workers to dial in")
-        self._own_system = system is None
-        self.system = system or ActorSystem(
+            raise ConfigError(
+                "Coordinator(...) needs workers= to connect to, or bind= for workers to connect to it"
+            )
+        self._use_system(
+            system,
             name,
             bind=bind,
             advertise=advertise,
@@ -113,8 +115,8 @@ class Coordinator(Lifecycle, JobApi):
 
     @property
     def ready(self) -> bool:
-        """True while a leading coordinator is known, this one or another, unless this one drains or
-        is out of service.
+        """True while a leader is known, whether this coordinator or another, unless this one is
+        draining or out of service.
         """
         return self._contact.is_found and not self._draining and self._failure is None
 
@@ -171,7 +173,9 @@ class Coordinator(Lifecycle, JobApi):
         return None if self._cluster is None else FlowCode.of(served)
 
     async def start(self) -> None:
-        """Dial the workers, and listen. Raises `NoWorkers` if the backend cannot be reached."""
+        """Connect to the workers, and start listening. Raises `NoWorkers` if the backend is
+        unreachable.
+        """
         try:
             await self._start()
         except BaseException:
@@ -214,9 +218,9 @@ class Coordinator(Lifecycle, JobApi):
         self._actor.tell(Lead(epoch))
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Take no new jobs, and wait for those under way, for `timeout` seconds at most. Returns
-        the number of jobs that are not done. With `consensus` the other coordinators go on with
-        all jobs, and there is nothing to wait for.
+        """Stop accepting jobs, and wait up to `timeout` seconds for the running ones. Returns the
+        number of unfinished jobs. With `consensus`, the other coordinators take over all jobs, so
+        there is nothing to wait for.
         """
         self._draining = True
         if self._consensus is not None or self._actor is None:
@@ -234,11 +238,13 @@ class Coordinator(Lifecycle, JobApi):
     def _own_url(self) -> str:
         """The address by which the other coordinators know this one."""
         if self.system.endpoint is None:
-            raise ConfigError("Coordinator(consensus=...): needs bind=")
+            raise ConfigError("Coordinator(consensus=...) needs bind=")
         return endpoint_url(self.system.endpoint)
 
     async def stop(self) -> None:
-        """End. Jobs that were not done end too, unless other coordinators go on with them."""
+        """Stop the coordinator. Unfinished jobs stop too, unless other coordinators take
+        them over.
+        """
         self._contact.stop()
         self.system.remove_metrics(self._read_metrics)
         if self._following is not None:
@@ -249,7 +255,6 @@ class Coordinator(Lifecycle, JobApi):
         for actor in (self._client, self._actor, self._backend):
             if actor is not None:
                 actor.stop()
-        if self._own_system:
-            await self.system.shutdown()
+        await self._release_system()
         if self._cluster is not None:
             await self._cluster.close()

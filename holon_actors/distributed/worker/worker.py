@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem
@@ -18,12 +18,11 @@ from holon_actors.distributed.worker.worker_actor import (
     WorkerActor,
 )
 from holon_actors.errors import ConfigError
-from holon_actors.flows.schema import prepare_input
 from holon_actors.runtime import Engine
-from holon_actors.serving import Catalog, FlowServer
-from holon_actors.serving.catalog import Flows
+from holon_actors.serving import Catalog
+from holon_actors.serving.catalog import Flows, ServedFlow
 from holon_actors.serving.last_notice import give_last_notice
-from holon_actors.serving.lifecycle import FlowServing
+from holon_actors.serving.lifecycle import FlowHost, flow_server
 from holon_actors.util.cgroups import available_cores
 
 if TYPE_CHECKING:
@@ -31,11 +30,10 @@ if TYPE_CHECKING:
 
 __all__ = ["Worker"]
 
-DRAIN_S = 30.0
 _TIMEOUT_S = 86_400.0  # of a batch without a time limit
 
 
-class Worker(FlowServing):
+class Worker(FlowHost):
     """Runs flows for coordinators, from the begin of `async with Worker(...)` to its end.
 
     - `flows`: what it may run, by name or as a list. Nothing else runs here.
@@ -71,8 +69,8 @@ class Worker(FlowServing):
         self._slots = slots
         self._join = checked_urls(join, protected=is_protected(system, security, insecure))
         self._engine = engine or Engine(max_concurrency=slots, queue_size=4 * slots)
-        self._own_system = system is None
-        self.system = system or ActorSystem(
+        self._use_system(
+            system,
             "worker",
             bind=bind,
             advertise=advertise,
@@ -97,34 +95,20 @@ class Worker(FlowServing):
 
     async def _start(self) -> None:
         await self._start_engine()
-        clock = self.system.loop.time
-        server = FlowServer(
-            self._catalog, self._engine, clock=clock, rng=self.system.rng, timeout=_TIMEOUT_S
+        server = flow_server(
+            self._catalog,
+            self._engine,
+            self.system.loop,
+            rng=self.system.rng,
+            keeps_keys=False,
+            timeout=_TIMEOUT_S,
         )
         self._actor = self.system.spawn(
             WorkerActor, server, self.name, self._slots, self._join, name=ACTOR_NAME
         )
         self._begin(server)
 
-    async def register(
-        self,
-        name: str | None,
-        flow: Any,
-        *,
-        version: str | None = None,
-        tags: Iterable[str] | None = None,
-    ) -> None:
-        """Run a flow or function from now on. Raises `ConfigError` if this version is there
-        already, or an argument has the wrong type.
-        """
-        prepare_input(self._catalog.add(name, flow, version=version, tags=tags).flow)
-        self._tell(FlowsChanged())
-
-    async def unregister(self, name: str, version: str | None = None) -> None:
-        """Run a flow no more, in one version or in all. Batches under way go on. Raises
-        `FlowNotServed`.
-        """
-        self._catalog.remove(name, version)
+    def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:
         self._tell(FlowsChanged())
 
     def _tell(self, message: Any) -> None:
@@ -142,10 +126,7 @@ class Worker(FlowServing):
                 await give_last_notice(self._actor, WorkerLeaving())
         finally:
             await self._end_engine()
-            if self._own_system:
-                await self.system.shutdown()
-            elif self._actor is not None:
-                self._actor.stop()
+            await self._release_system(self._actor)
 
 
 def _slots_of(engine: Engine | None) -> int:

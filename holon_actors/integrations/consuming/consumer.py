@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
-from holon_actors.errors import ConfigError, HolonError
+from holon_actors.errors import HolonError
 from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.metrics import read_consumer
@@ -17,8 +17,8 @@ from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Source
 from holon_actors.runtime import Engine
-from holon_actors.serving import Catalog, FlowServer, IdempotencyStore, MemoryStore
-from holon_actors.serving.lifecycle import DRAIN_S, FlowServing
+from holon_actors.serving import Catalog, IdempotencyStore
+from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, check_first_start, flow_server
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.util.wire_names import wire_named
 
@@ -61,24 +61,20 @@ class Consumer(FlowServing):
         `ConfigError` if it refuses the login, does not have what is to be read, or the consumer has
         started before. A `stop` meanwhile ends the wait.
         """
-        if self._started_engine:  # it has ended with the consumer
-            raise ConfigError(f"{type(self).__name__} has started before: make a new one")
+        # An engine that the consumer has started has stopped with it.
+        check_first_start(type(self).__name__, has_started=self._started_engine)
         self._has_drained = False
         await self._start_engine()
         if self._has_drained:  # it was stopped meanwhile
             await self._end_engine()
             return
         loop = asyncio.get_running_loop()
-        self._begin(
-            FlowServer(
-                Catalog({self._settings.name: self._settings.flow}),
-                self._engine,
-                clock=loop.time,
-                rng=random.Random(),  # noqa: S311  # of trace ids
-                store=self._store or MemoryStore(loop.time),
-                timeout=self._settings.timeout,
-            )
+        catalog = Catalog({self._settings.name: self._settings.flow})
+        timeout = self._settings.timeout
+        server = flow_server(
+            catalog, self._engine, loop, store=self._store, timeout=timeout, external=True
         )
+        self._begin(server)
         self._silent_since = loop.time()
         opened = self._opened = loop.create_future()
         child = Child(SessionActor, self, opened, shutdown=CLOSE_S)

@@ -12,9 +12,9 @@ from holon_transports import EndpointInUse
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.admin import GetSystemLog
-from holon_actors.errors import ConfigError, HolonError, MissingExtra
+from holon_actors.errors import HolonError, MissingExtra
 from holon_actors.serving.bearer_tokens import BearerTokens
-from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle
+from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle, check_first_start
 from holon_actors.viz.dashboard.source import OwnSystem, Source
 
 if TYPE_CHECKING:
@@ -29,15 +29,15 @@ _LAST_S = 1.0  # for requests that are under way at the end
 
 
 class Dashboard(Lifecycle):
-    """Serves a page that shows an actor system live, from `start` to `stop`, or within
-    `async with Dashboard(system)`.
+    """Serves a live web page for an actor system, from `start` to `stop`, or within `async with
+    Dashboard(system)`.
 
-    It listens at loopback only. While no page is open, it does nothing.
+    The dashboard listens only on loopback, and costs nothing while no page is open.
 
     - `system`: an `ActorSystem` of this process.
     - `port`: 0 picks a free one, see `address`.
-    - `tokens`: whoever has one of them may stop actors and send messages on the page. Without any,
-      the page only shows.
+    - `tokens`: a user who has one of these tokens can stop actors and send messages from the page.
+      Without tokens, the page is read-only.
     """
 
     def __init__(
@@ -51,16 +51,15 @@ class Dashboard(Lifecycle):
         self._turn = asyncio.Lock()  # a stop waits for a start that is under way
 
     async def start(self) -> None:
-        """Listen. Raises `EndpointInUse`, an `OSError`, if the port is taken, `MissingExtra`
-        without aiohttp, and `ConfigError` if the dashboard has started before or the system has
-        `attach=False`.
+        """Start listening. Raises `EndpointInUse`, an `OSError`, if the port is taken,
+        `MissingExtra` without aiohttp, and `ConfigError` if the dashboard has already been started
+        or the system has `attach=False`.
         """
         async with self._turn:
             await self._start()
 
     async def _start(self) -> None:
-        if self._runner is not None:
-            raise ConfigError("the dashboard has started before: make a new one")
+        check_first_start("the dashboard", has_started=self._runner is not None)
         try:
             from aiohttp import web  # noqa: PLC0415  # an extra
         except ImportError:
@@ -103,14 +102,14 @@ class Dashboard(Lifecycle):
         return f"# TYPE holon_dashboard_pages gauge\nholon_dashboard_pages {pages}\n"
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """End the streams of all pages. Returns 0, as nothing is lost by it."""
+        """Close the event streams of all open pages. Returns 0, because no work is lost."""
         if self._server is not None:
             self._server.end()
             self._server = None
         return 0
 
     async def stop(self) -> None:
-        """End."""
+        """Stop serving the page."""
         async with self._turn:
             await self._stop()
 

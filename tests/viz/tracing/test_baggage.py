@@ -12,7 +12,6 @@ from holon_actors.distributed import Coordinator, Worker
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery
-from holon_actors.serving.metrics import systems_of
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.viz import TraceRecorder
 
@@ -48,7 +47,7 @@ async def test_rule_42_baggage_goes_along_on_every_hop(is_recorded: bool) -> Non
         HttpClient(web.address, headers={"baggage": BAGGAGE}) as with_baggage,
         HttpClient(web.address) as without,
     ):
-        systems = [system for each in (web, rpc, node, worker) for system in systems_of(each)]
+        systems = [system for each in (web, rpc, node, worker) for system in each.systems]
         with TraceRecorder(*systems) if is_recorded else nullcontext():
             assert await with_baggage.call("/first", 1) == BAGGAGE
             assert await without.call("/first", 1) == ""

@@ -18,7 +18,6 @@ from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery
 from holon_actors.serving import Call, Catalog, FlowServer
-from holon_actors.serving.metrics import systems_of
 from holon_actors.telemetry.tracer import SpanRecord
 from holon_actors.trace_context import current_trace
 from holon_actors.viz import TraceRecorder
@@ -236,7 +235,7 @@ async def test_a_trace_goes_on_over_http_grpc_and_the_mesh() -> None:
             result: int = await router.call("more", more)
             return result
 
-        systems = [system for each in (web, rpc, node) for system in systems_of(each)]
+        systems = [system for each in (web, rpc, node) for system in each.systems]
         with TraceRecorder(engine.system, *systems) as recorder:
             assert await engine.execute(everywhere, 4) == 10
             await asyncio.sleep(0)
@@ -276,7 +275,7 @@ async def test_tasks_of_a_job_belong_to_the_trace_of_who_gave_it() -> None:
         async def job(count: int) -> int:
             return sum([value async for value in coordinator.map(double, range(count))])
 
-        with TraceRecorder(engine.system, *systems_of(worker)) as recorder:
+        with TraceRecorder(engine.system, *worker.systems) as recorder:
             assert await engine.execute(job, 3) == 6
             await asyncio.sleep(0)
         assert len({span.trace_id for span in recorder.spans}) == 1
