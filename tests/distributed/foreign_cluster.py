@@ -6,7 +6,10 @@ python -m tests.distributed.foreign_cluster dask
 from __future__ import annotations
 
 import os
+import site
 import sys
+import tempfile
+from pathlib import Path
 
 # Ray listens on all interfaces otherwise.
 LOOPBACK = {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0", "RAY_USAGE_STATS_ENABLED": "0"}
@@ -29,7 +32,15 @@ def run_dask() -> None:
 
 
 def run_ray() -> None:
-    os.environ.update(LOOPBACK)
+    with tempfile.TemporaryDirectory() as home:
+        # Without this file Ray queries the metadata services of cloud providers, even if usage
+        # statistics are off.
+        (Path(home) / "ray_bootstrap_config.yaml").write_text("{}")
+        os.environ.update(LOOPBACK, PYTHONUSERBASE=site.getuserbase(), HOME=home)
+        _serve_ray()
+
+
+def _serve_ray() -> None:
     import ray
 
     ray.init(
