@@ -6,6 +6,8 @@ is first used, so `import holon_actors` costs nothing. The combinators are in `h
 
 from typing import TYPE_CHECKING
 
+__version__ = "0.2.0"
+
 if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
     from holon_transports import (
         CodecError as CodecError,

@@ -16,7 +16,7 @@ from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import adapter_of
-from holon_actors.typed_values.compact_dates import NO_SCHEMAS
+from holon_actors.typed_values.core_schemas import NO_SCHEMAS
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_records import ANY, RECORDS
@@ -35,10 +35,12 @@ class UnknownKey:
 
     path: str  # such as "$.lines[0].quantitty"
     meant: str | None  # the field that was probably meant
+    kept: bool = False  # a `TypedDict` passes it on to the flow
 
     def __str__(self) -> str:
-        hint = f"; was {self.meant!r} meant?" if self.meant else ""
-        return f"the input's {self.path} is ignored, as no field has this name{hint}"
+        hint = f"; did you mean {self.meant!r}?" if self.meant else ""
+        effect = "is not validated" if self.kept else "is ignored"
+        return f"the input's {self.path} {effect}, as no field has this name{hint}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +64,9 @@ class InputTypes:
         self._matters = self.exact or not kinds.isdisjoint(RECORDS)
 
     def fit(self, value: Any) -> FittedInput:
-        """Return a JSON value as input of the flow, with the keys that no field takes."""
+        """Return a JSON value as input of the flow, with the keys that no field takes. Those
+        that a `TypedDict` keeps are listed only if they look like a misspelled field.
+        """
         if not self._matters:
             return FittedInput(value)
         fitting = Fitting(exact=self.exact)
@@ -72,7 +76,8 @@ class InputTypes:
                 return FittedInput(without_marks(value))
         except RecursionError:  # pydantic refuses typed values that are nested as deeply
             return FittedInput(value)
-        return FittedInput(found, tuple(_unknown_key(*each) for each in fitting.unknown))
+        keys = (_unknown_key(*each) for each in fitting.unknown)
+        return FittedInput(found, tuple(key for key in keys if key.meant or not key.kept))
 
 
 def _kinds_in(schema: Any) -> Iterator[str]:
@@ -89,14 +94,14 @@ def _kinds_in(schema: Any) -> Iterator[str]:
             yield from _kinds_in(part)
 
 
-def _unknown_key(path: Path, key: str, free: tuple[str, ...]) -> UnknownKey:
+def _unknown_key(path: Path, key: str, free: tuple[str, ...], kept: bool) -> UnknownKey:
     at = f".{key}"
     while path:
         path, step = path
         at = (f"[{step}]" if isinstance(step, int) else f".{step}") + at
     names = {_simple(name): name for name in free}
     close = get_close_matches(_simple(key), names, n=1)
-    return UnknownKey(f"${at}", names[close[0]] if close else None)
+    return UnknownKey(f"${at}", names[close[0]] if close else None, kept)
 
 
 def _simple(name: str) -> str:

@@ -27,37 +27,52 @@ if TYPE_CHECKING:
 _NO_KEYWORDS: dict[str, Any] = {}
 
 
+class ExternalInput:
+    """Marks the input of an HTTP or gRPC client, or of a broker's record, for `coerce_input`. It
+    loses the keys that its `TypedDict` does not declare, so a client cannot add any.
+    """
+
+    __slots__ = ("value",)
+
+    def __init__(self, value: Any) -> None:
+        self.value = value
+
+
 def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
     """Return `value` validated and coerced by the type hints of `flow`, ready for `flow.apply`.
 
     Raises:
-        FlowInputError: the value does not fit; names the flow, the parameter and the reason.
+        FlowInputError: the value is invalid; the message names the flow, the parameter and the
+            reason.
     """
+    if type(value) is ExternalInput:
+        coerce = flow.__dict__.get("_coerce_external") or prepare_input(flow, external=True)
+        return coerce(value.value)
     coerce = flow.__dict__.get("_coerce")
     if coerce is None:
         coerce = prepare_input(flow)
     return coerce(value)
 
 
-def prepare_input(flow: Flow[Any, Any]) -> Check:
+def prepare_input(flow: Flow[Any, Any], *, external: bool = False) -> Check:
     """Make what `coerce_input` uses for this flow. The first time imports pydantic, which takes so
     long that servers do it before they take calls.
     """
-    coerce = flow.__dict__["_coerce"] = _coercer(flow)
+    coerce = flow.__dict__["_coerce_external" if external else "_coerce"] = _coercer(flow, external)
     return coerce
 
 
-def _coercer(flow: Flow[Any, Any]) -> Check:
+def _coercer(flow: Flow[Any, Any], external: bool) -> Check:
     entry = entry_of(flow)
     if isinstance(entry.body, MapBody | FilterBody):
-        return _each(_coercer(entry.body.parts[0].flow))
+        return _each(_coercer(entry.body.parts[0].flow, external))
     if isinstance(entry.body, ParallelBody):
-        return _agreed([_coercer(branch) for branch in entry.body.branches])
+        return _agreed([_coercer(branch, external) for branch in entry.body.branches])
     if not isinstance(entry.body, FunctionBody):
         return _as_it_is
     name, parameters = entry.label, entry.body.parameters
     checks = {
-        key: check_of(hint)
+        key: check_of(hint, keep_undeclared=not external)
         for key, hint in hints_of(entry.body.function).items()
         if key != "return" and hint is not Any and hint is not object
     }

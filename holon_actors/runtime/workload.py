@@ -22,6 +22,7 @@ from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
 from holon_actors.runtime.stats import Counters
 from holon_actors.runtime.status import Status
 from holon_actors.util.interrupts import EXITS
+from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
 
 __all__ = ["Workload"]
 
@@ -57,6 +58,7 @@ class Workload:
         self.idle.set()
         self._wake = wake
         self._rng = rng
+        self._retry_log = RetryLog()
         budget = recovery.budget if recovery is not None else None
         self._ledger = RetryLedger(budget) if budget is not None else None
 
@@ -136,12 +138,13 @@ class Workload:
         now = self.loop.time()
         delay_s = recovery.next_delay(execution.attempts, self._rng)
         if execution.deadline is not None and now + delay_s >= execution.deadline:
-            annotate(error, "not retried: its deadline comes before the next attempt")
+            annotate(error, "not retried: the deadline would pass before the next attempt")
             return False
         if self._ledger is not None and not self._ledger.take(now):
-            annotate(error, "not retried: the engine's retry budget is used up")
+            annotate(error, "not retried: the engine's retry budget is exhausted")
             return False
         self.counters.retries += 1
+        self._log_retry(execution, error, recovery.max_retries + 1, delay_s)
         for child in execution.waits_for:
             self.wait_ends(execution, child)  # the next attempt does not wait for this child
         execution.started = False
@@ -149,6 +152,18 @@ class Workload:
         self.retrying[execution] = None
         execution.retry_timer = self.loop.call_later(delay_s, self._try_again, execution)
         return True
+
+    def _log_retry(
+        self, execution: Execution[Any], error: BaseException, attempts_max: int, delay_s: float
+    ) -> None:
+        name = execution.flow.meta.name
+
+        def text() -> str:
+            cause = cause_of(error)
+            return retry_text(f"flow {name!r}", execution.attempts, attempts_max, cause, delay_s)
+
+        # In the caller's context, where a worker finds the job whose log gets the line.
+        execution.context.copy().run(self._retry_log.write, name, self.loop.time(), text)
 
     def _try_again(self, execution: Execution[Any]) -> None:
         del self.retrying[execution]

@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Any
 
 from holon_actors.flows import Flow, coerce_input, flow
+from holon_actors.flows.schema import ExternalInput
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Batch", "Part", "each"]
@@ -22,16 +23,17 @@ __all__ = ["Batch", "Part", "each"]
 @wire_named("holon_actors.serving.each.Batch")
 @dataclass(slots=True)
 class Batch:
-    """Inputs of a flow. It may be stopped between two of them, from another thread too."""
+    """Several inputs for one flow. A batch can be stopped between two inputs, from any thread."""
 
     inputs: Sequence[Any]
     clock: Callable[[], float] = field(default=time.monotonic)
     seconds: float = 0.25  # after that the results so far are returned
     stopped: bool = False
+    raises: bool = False  # an error fails the execution, so that the engine can retry it
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Another process has a clock of its own, and cannot be told to stop: it is ended.
-        return Batch, (self.inputs, time.monotonic, self.seconds)
+        return Batch, (self.inputs, time.monotonic, self.seconds, False, self.raises)
 
 
 @wire_named("holon_actors.serving.each.Part")
@@ -44,21 +46,23 @@ class Part:
 
 
 @lru_cache(maxsize=1_000)
-def each(served: Flow[Any, Any]) -> Flow[Any, Any]:
+def each(served: Flow[Any, Any], external: bool = False) -> Flow[Any, Any]:
     """Return a flow that takes a `Batch` and returns a `Part`."""
-    made = _each_async(served) if served.is_async else _each_sync(served)
+    made = (_each_async if served.is_async else _each_sync)(served, external)
     meta = served.meta
     return flow(made, name=meta.name, isolation=meta.isolation)
 
 
-def _each_sync(served: Flow[Any, Any]) -> Callable[[Any], Part]:
+def _each_sync(served: Flow[Any, Any], external: bool) -> Callable[[Any], Part]:
     def run(batch: Any) -> Part:  # a hint of its type would be checked each time
         results: list[Any] = []
         ends = batch.clock() + batch.seconds
-        for value in batch.inputs:
+        for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             try:
                 results.append(served.apply(coerce_input(served, value)))
-            except Exception as error:  # noqa: BLE001  # the flow's own
+            except Exception as error:  # the flow's own
+                if batch.raises:
+                    raise
                 return Part(results, error)
             if batch.stopped or batch.clock() > ends:
                 break
@@ -67,14 +71,16 @@ def _each_sync(served: Flow[Any, Any]) -> Callable[[Any], Part]:
     return run
 
 
-def _each_async(served: Flow[Any, Any]) -> Callable[[Any], Any]:
+def _each_async(served: Flow[Any, Any], external: bool) -> Callable[[Any], Any]:
     async def run(batch: Any) -> Part:
         results: list[Any] = []
         ends = batch.clock() + batch.seconds
-        for value in batch.inputs:
+        for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             try:
                 results.append(await served.apply(coerce_input(served, value)))
-            except Exception as error:  # noqa: BLE001  # the flow's own
+            except Exception as error:  # the flow's own
+                if batch.raises:
+                    raise
                 return Part(results, error)
             if batch.stopped or batch.clock() > ends:
                 break

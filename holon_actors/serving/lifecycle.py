@@ -80,14 +80,14 @@ def check_first_start(server: str, *, has_started: bool) -> None:
 
 
 class Startable:
-    """Makes `async with` start and stop what can be started and stopped."""
+    """Base class whose `async with` calls `start` and `stop`."""
 
     async def start(self) -> None:
-        """Begin."""
+        """Start."""
         raise NotImplementedError
 
     async def stop(self) -> None:
-        """End."""
+        """Stop."""
         raise NotImplementedError
 
     async def __aenter__(self) -> Self:
@@ -139,7 +139,7 @@ class SystemUser:
 
 
 class Lifecycle(Startable):
-    """What serves until it is ended: it can also `drain`, and `run`."""
+    """A server that runs until it is stopped. Adds `drain` and `run`."""
 
     @property
     def systems(self) -> tuple[ActorSystem, ...]:
@@ -149,19 +149,19 @@ class Lifecycle(Startable):
         return (self.system,) if isinstance(self, SystemUser) else ()
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Take no new work, and wait for what is under way, for `timeout` seconds at most. Returns
-        how much had to be given up.
+        """Stop accepting work, and wait up to `timeout` seconds for the work in flight. Returns the
+        number of items that were abandoned.
         """
         raise NotImplementedError
 
     async def serve_forever(self) -> NoReturn:
-        """Wait until the caller is cancelled. Raises the cause if the server cannot go on."""
+        """Wait until the caller is cancelled. Raises the cause if the server cannot continue."""
         await asyncio.get_running_loop().create_future()
         raise AssertionError("this future is never completed")
 
     async def run(self, drain_timeout: float = DRAIN_S) -> int:
-        """Start, serve until SIGTERM or Ctrl-C, and end after a drain: `asyncio.run(server.run())`.
-        Returns what `drain` does. A second signal ends the drain.
+        """Start, serve until SIGTERM or Ctrl-C, then drain and stop: `asyncio.run(server.run())`.
+        Returns the result of `drain`. A second signal interrupts the drain.
         """
         async with self:
             await _first_of(wait_for_signal(), self.serve_forever())
@@ -213,7 +213,7 @@ class FlowServing(Lifecycle):
 
     @property
     def ready(self) -> bool:
-        """True until a drain begins, from the start on."""
+        """True once the server has started, until a drain starts."""
         return self._server is not None and not self._is_leaving and self._server.ready
 
     @property
@@ -227,12 +227,12 @@ class FlowServing(Lifecycle):
 
     @property
     def statistics(self) -> Mapping[str, FlowStatistics]:
-        """The counts of this server's calls, by the flow's name."""
+        """This server's call statistics, by flow name."""
         return {} if self._server is None else self._server.statistics
 
     def metrics(self) -> str:
-        """Return the counts as Prometheus text, with the metrics of the actor systems that the
-        server uses.
+        """Return the call statistics as Prometheus text, with the metrics of the actor systems that
+        the server uses.
         """
         return metrics_text(self.statistics, self.systems)
 
@@ -240,11 +240,11 @@ class FlowServing(Lifecycle):
         """Tell those who send calls that others have to take them."""
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Take no new calls, and wait for those under way, for `timeout` seconds at most. Returns
+        """Stop accepting calls, and wait up to `timeout` seconds for the calls in flight. Returns
         the number of calls that had to be cancelled.
 
-        Others are told first. For `drain_delay` seconds the server still takes the calls of those
-        who have not heard of it.
+        The server announces its shutdown first. For `drain_delay` seconds it still accepts calls
+        from clients that have not noticed.
         """
         if self._server is None:
             return 0

@@ -15,7 +15,7 @@ from typing import Any
 
 from holon_actors.flows import Context, Flow, FlowInputError
 from holon_actors.flows.json_input import InputTypes
-from holon_actors.flows.schema import prepare_input
+from holon_actors.flows.schema import ExternalInput, prepare_input
 from holon_actors.flows.shape import entry_of
 from holon_actors.runtime import (
     Engine,
@@ -56,9 +56,9 @@ DROPS_MIN = 10  # may be dropped in this time, however few calls come
 
 
 class FlowServer:
-    """Runs the flows of a catalog on an engine, for callers elsewhere.
+    """Runs the flows of a catalog on an engine, for remote callers.
 
-    Invariant: once `drain` has been called, no call begins but those that flows under way make.
+    Invariant: after `drain` is called, only calls made by flows in flight can start.
     """
 
     def __init__(
@@ -71,6 +71,7 @@ class FlowServer:
         store: IdempotencyStore | None = None,
         encoding: Encoding | None = None,
         timeout: float = TIMEOUT_S,
+        external: bool = False,
     ) -> None:
         self.catalog = catalog
         self.engine = engine
@@ -79,6 +80,7 @@ class FlowServer:
         self._rng = rng
         self._answers = None if store is None else StoredAnswers(store, encoding)
         self._timeout_s = timeout
+        self._external = external  # inputs lose the keys that a `TypedDict` does not declare
         self._drop_limits: dict[str, DropLimit] = {}  # by the flow's name
         self._draining = False
         self._cancelling = False  # the drain has taken too long
@@ -87,15 +89,20 @@ class FlowServer:
         self._idle = asyncio.Event()  # set when the last call ends during a drain
         engine._servers.add(self)
         for served in catalog:
-            prepare_input(served.flow)  # the first call would hold up all others
+            prepare_input(served.flow, external=external)  # else the first call delays all others
 
     @property
     def ready(self) -> bool:
-        """True while calls are taken."""
+        """True while the server accepts calls."""
         return not self._draining
 
+    @property
+    def retries(self) -> bool:
+        """True if the engine retries failed executions. Each input then needs one of its own."""
+        return self.engine._retries
+
     def read_metrics(self, readings: Readings) -> None:
-        """Add the counts of all flows."""
+        """Add the call statistics of all flows to `readings`."""
         read_flows(self.statistics, readings)
 
     async def answer(self, call: Call, put: Put | None = None) -> Answer:
@@ -122,8 +129,9 @@ class FlowServer:
         return answer
 
     def begin(self, call: Call, answered: Callable[[Answer], None]) -> Execution[Any] | None:
-        """Do what `answer` does, without a task, for a call without a key and `convert`. `answered`
-        is called with the answer, at once or later. Returns what can be cancelled.
+        """Like `answer`, but without a task, for a call with no idempotency key and no `convert`.
+        `answered` is called with the `Answer`, immediately or later. Returns the execution, which
+        you can cancel, or None if the call has already finished.
         """
         served = self._found(call)
         if isinstance(served, Answer):
@@ -247,10 +255,12 @@ class FlowServer:
     def _submitted(
         self, call: Call, served: ServedFlow, put: Put | None, timeout_s: float
     ) -> Execution[Any]:
-        flow = each(served.flow) if call.each else served.flow
+        flow = each(served.flow, self._external) if call.each else served.flow
         data = call.input
         if call.json:
             data = InputTypes(served.flow).fit(exact_value(call.json)).value
+        if self._external and not call.each:
+            data = ExternalInput(data)
         if call.priority != "normal" and put is None:
             return self.engine.submit(flow, data, timeout=timeout_s, priority=call.priority)
         if put is None:
@@ -263,8 +273,8 @@ class FlowServer:
         return limit.may_drop(self.statistics[served.name].calls.total(), self._clock())
 
     async def drain(self, timeout: float) -> int:
-        """Take no new calls, wait for those under way, and cancel what is left after `timeout`
-        seconds. Returns the number of calls that were cancelled.
+        """Stop accepting calls, wait for the calls in flight, and cancel those that remain after
+        `timeout` seconds. Returns the number of cancelled calls.
         """
         self._draining = True
         if not self._in_flight:

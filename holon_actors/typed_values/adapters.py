@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.typed_values.compact_dates import with_compact_dates
 from holon_actors.typed_values.typed_dicts import make_checkable
+from holon_actors.typed_values.undeclared_keys import with_undeclared_keys
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
@@ -19,15 +20,18 @@ if TYPE_CHECKING:
 Check = Callable[[Any], Any]
 
 
-def check_of(hint: Any) -> Check:
+def check_of(hint: Any, *, keep_undeclared: bool = False) -> Check:
     """Return a function that validates and coerces a value by `hint`, and raises `ValueError`.
 
-    Without an adapter for the hint, the function accepts any value.
+    Without an adapter for the hint, the function accepts any value. With `keep_undeclared`, a
+    `TypedDict` keeps the keys that it does not declare.
     """
     adapter = adapter_of(hint, any_class=True)
     if adapter is None:
         return lambda value: value
     schema = with_compact_dates(adapter.core_schema)
+    if keep_undeclared:
+        schema = with_undeclared_keys(schema)
     # That of the adapter itself only adds a call to this one.
     own = adapter.validator.validate_python
     return own if schema is adapter.core_schema else _validator(schema)

@@ -21,6 +21,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.errors import ConfigError
+from holon_actors.typed_values.core_schemas import with_parts
 from holon_actors.typed_values.units import parse_duration
 
 _DATE = re.compile(
@@ -33,35 +34,16 @@ _SPREADSHEET_START = datetime(1899, 12, 30)  # day 0
 _SPREADSHEET_DAYS = 20_000, 80_000  # from 1954 to 2119
 _MILLISECONDS_FROM = 2e10  # pydantic takes larger numbers for milliseconds
 
-# Parts of a core schema that hold values and settings, not schemas.
-NO_SCHEMAS = frozenset({"cls", "config", "default", "expected", "metadata", "serialization"})
-
 
 def with_compact_dates(schema: Any) -> Any:
     """Return a pydantic core schema that also reads compact dates. It is `schema` itself if there
     are no dates in it.
     """
-    if isinstance(schema, dict):
-        kind = schema.get("type")
-        if type(kind) is not str:  # schemas by the names of fields; one may be called "type"
-            return _changed(schema, {key: with_compact_dates(part) for key, part in schema.items()})
-        if kind in _READERS:
-            function = {"type": "no-info", "function": _READERS[kind]}
-            return {"type": "function-before", "function": function, "schema": schema}
-        parts = {
-            key: part if key in NO_SCHEMAS else with_compact_dates(part)
-            for key, part in schema.items()
-        }
-        return _changed(schema, parts)
-    if isinstance(schema, list | tuple):
-        items = [with_compact_dates(part) for part in schema]
-        unchanged = all(item is part for item, part in zip(items, schema, strict=True))
-        return schema if unchanged else type(schema)(items)
-    return schema
-
-
-def _changed(old: dict[Any, Any], new: dict[Any, Any]) -> dict[Any, Any]:
-    return old if all(new[key] is part for key, part in old.items()) else new
+    reader = _READERS.get(schema["type"])
+    if reader is None:
+        return with_parts(schema, with_compact_dates)
+    function = {"type": "no-info", "function": reader}
+    return {"type": "function-before", "function": function, "schema": schema}
 
 
 def _read_date(value: Any, *, whole_days: bool) -> Any:

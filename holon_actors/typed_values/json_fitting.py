@@ -43,14 +43,16 @@ _SCALARS = frozenset(
 class Fitting:
     """The state of one walk.
 
-    `unknown` lists the keys that no field takes, each with the fields that were not given.
+    `unknown` lists the keys that no field takes, each with the fields that were not given and
+    with whether an engine keeps it all the same.
     """
 
     def __init__(self, *, exact: bool = True) -> None:
         # Without `exact` there are no numbers and texts to replace.
         self._plain = without_marks if exact else _as_it_is
         self._simple = _SIMPLE if exact else _SIMPLE | {str}
-        self.unknown: list[tuple[Path, str, tuple[str, ...]]] = []
+        self.unknown: list[tuple[Path, str, tuple[str, ...], bool]] = []
+        self._in_model = False
         self._changes = 0
         self._definitions: dict[str, Schema] = {}
         self._records: dict[tuple[int, int], tuple[Record, Schema]] = {}
@@ -138,14 +140,18 @@ class Fitting:
             value = {self._plain(key): item for key, item in value.items()}
             if record.others is None:
                 free = tuple(key for key in fields if key not in value)
-                self.unknown += [(path, key, free) for key in value if key not in fields]
+                kept = record.is_open and not self._in_model
+                self.unknown += [(path, key, free, kept) for key in value if key not in fields]
         if not record.required <= value.keys():
             return MISFIT
         if self._simple.issuperset(map(type, value.values())):  # the common case, and fast
             return value
         others = record.others or ANY
         wanted = [(key, item, fields.get(key, others)) for key, item in value.items()]
-        return self._items(value, wanted, path, config)
+        outer, self._in_model = self._in_model, self._in_model or record.is_model
+        found = self._items(value, wanted, path, config)
+        self._in_model = outer
+        return found
 
     def _list(self, schemas: Sequence[Any], value: list[Any], path: Path, config: Schema) -> Any:
         if len(schemas) < len(value):
@@ -203,7 +209,7 @@ class Fitting:
         self.unknown = before
         if any(each != found[0] or each[1] is MISFIT for each in found):
             return self._plain(value)
-        everywhere = [{(at, key) for at, key, _ in keys} for keys in dropped]
+        everywhere = [{(at, key) for at, key, *_ in keys} for keys in dropped]
         self.unknown += [
             each for each in dropped[0] if all(each[:2] in keys for keys in everywhere)
         ]

@@ -18,6 +18,8 @@ class Record:
     required: frozenset[str]
     others: Any  # the schema of all other keys; None if they are dropped
     positional: bool = False  # a list of values will do, too
+    is_model: bool = False
+    is_open: bool = False  # an engine keeps the other keys, outside of models
 
 
 def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> Record:
@@ -44,6 +46,17 @@ def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> Record:
         ),
         others=None if extra == "ignore" else schema.get("extras_schema", ANY),
         positional=schema["type"] in ("named-tuple", "call"),
+        is_model=schema["type"] == "model-fields",
+        is_open=keeps_undeclared_keys(schema),
+    )
+
+
+def keeps_undeclared_keys(schema: Mapping[str, Any]) -> bool:
+    """Return whether a core schema is that of a `TypedDict` without a setting for other keys."""
+    return (
+        schema["type"] == "typed-dict"
+        and schema.get("extra_behavior") in (None, "ignore")
+        and schema.get("config", {}).get("extra_fields_behavior") is None
     )
 
 

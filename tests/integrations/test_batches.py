@@ -19,6 +19,7 @@ class ScriptedServer:
 
     def __init__(self) -> None:
         self.calls: list[tuple[Call, Callable[[Answer], None]]] = []
+        self.retries = False
         self.statistics = {"flow": FlowStatistics()}
 
     def begin(self, call: Call, answered: Callable[[Answer], None]) -> None:

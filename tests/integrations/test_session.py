@@ -89,7 +89,7 @@ class ScriptedSource:
 
 
 class ScriptedConsumer(Consumer):
-    def __init__(self, broker: Broker, function: Any, **options: Any) -> None:
+    def __init__(self, broker: Broker, function: Any, engine: Any = None, **options: Any) -> None:
         known: dict[str, Any] = {
             "owner": "ScriptedConsumer",
             "format": "json",
@@ -101,7 +101,7 @@ class ScriptedConsumer(Consumer):
             "letters": "dead",
             "halts": True,
         }
-        super().__init__(ConsumerSettings.of(function, **(known | options)), None, None)
+        super().__init__(ConsumerSettings.of(function, **(known | options)), engine, None)
         self._broker = broker
 
     def _make_source(self) -> ScriptedSource:

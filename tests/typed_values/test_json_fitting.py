@@ -66,7 +66,7 @@ def fitted(hint: Any, text: str) -> tuple[Any, list[str]]:
     assert adapter is not None
     value = json.loads(mark_bytes(text), parse_float=read_float)
     found = fitting.fit(adapter.core_schema, value)
-    return found, [key for _, key, _ in fitting.unknown]
+    return found, [key for _, key, *_ in fitting.unknown]
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,6 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holon_transports.throttle import Throttle
-
 from holon_actors.actors.admin.messages import SystemEvent, SystemEventPage
 from holon_actors.actors.cluster.events import MemberEvent
 from holon_actors.actors.kernel.events import (
@@ -27,6 +25,7 @@ from holon_actors.actors.kernel.events import (
     MailboxHighWater,
     Subscription,
 )
+from holon_actors.util.throttle import Throttle
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

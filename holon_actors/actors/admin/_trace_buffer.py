@@ -9,9 +9,8 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 
-from holon_transports.throttle import Throttle
-
 from holon_actors.actors.admin.messages import TraceBatch, TraceRecord
+from holon_actors.util.throttle import Throttle
 
 __all__ = ["LEASE_S", "Seen", "TraceBuffer"]
 

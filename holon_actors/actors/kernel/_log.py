@@ -11,9 +11,8 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holon_transports.throttle import Throttle
-
 from holon_actors.actors.kernel.reasons import FORKED, UNHANDLED
+from holon_actors.util.throttle import Throttle
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell

@@ -11,35 +11,36 @@ from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import StoredJob
 from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.reports import JobDetails, JobInfo, JobTrace
-from holon_actors.distributed.scheduling import Scheduler
 
 __all__ = ["JobReports"]
 
 
 class JobReports:
-    """Answers questions about jobs: those that run, and durable ones that have ended."""
+    """Describes the jobs that run, and the durable ones that have finished.
+
+    `jobs` also has those whose end is not stored yet. They count as running until it is.
+    """
 
     def __init__(
         self,
         jobs: Mapping[str, RunningJob],
         store: JobStore,
-        scheduler: Scheduler,
         clock: Callable[[], float],
         wall: Callable[[], float],
     ) -> None:
         self._jobs = jobs
         self._store = store
-        self._scheduler = scheduler
         self._clock = clock
         self._wall = wall
 
     def newest(self, most: int) -> list[JobInfo]:
         """Return the newest jobs, the newest first."""
         shift_s = self._wall() - self._clock()
-        ended = [job for job in self._store.table.jobs.values() if job.status != "running"]
+        active = set(self._jobs)
+        stored = [job for job in self._store.table.jobs.values() if job.opened.id not in active]
         running = nlargest(most, self._jobs.values(), key=attrgetter("opened_at"))
         infos = [self._of_running(job, shift_s) for job in running]
-        infos += map(_of_stored, nlargest(most, ended, key=attrgetter("accepted_at")))
+        infos += map(_of_stored, nlargest(most, stored, key=attrgetter("accepted_at")))
         return nlargest(most, infos, key=attrgetter("accepted_at"))
 
     def details(self, job_id: str) -> JobDetails | None:
@@ -59,11 +60,7 @@ class JobReports:
         """Return where the time of a job has gone until now."""
         if job.times is None:
             return JobTrace(self._clock() - job.opened_at, 0.0, 0.0, 0, [])
-        return job.times.trace(job.opened_at, self._retries(job))
-
-    def _retries(self, job: RunningJob) -> int:
-        tasks = self._scheduler.jobs.get(job.opened.id)
-        return 0 if tasks is None else tasks.retried
+        return job.times.trace(job.opened_at)
 
     def _of_running(self, job: RunningJob, shift_s: float) -> JobInfo:
         opened = job.opened
@@ -77,7 +74,7 @@ class JobReports:
             priority=opened.priority,
             durable=opened.durable,
             accepted_at=stored.accepted_at if stored else job.opened_at + shift_s,
-            retries=self._retries(job),
+            retries=0 if job.times is None else job.times.retries,
         )
 
 

@@ -6,6 +6,7 @@ happens, `assign` afterwards sends new tasks to workers that have room.
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -46,6 +47,7 @@ from holon_actors.distributed.messages import (
     WorkerReady,
 )
 from holon_actors.distributed.packed import size_of
+from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling import (
     JobPlan,
     Lease,
@@ -54,6 +56,7 @@ from holon_actors.distributed.scheduling import (
     SchedulingSettings,
 )
 from holon_actors.serving import OutcomeUnknown, ServerDraining
+from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text
 
 __all__ = ["JobRunner"]
 
@@ -90,7 +93,9 @@ class JobRunner:
         self._watch = JobWatch(scheduler)
         self._retention = Retention(settings, store.table.jobs.values())
         self.kept = KeptReads(store, self._workers, self._run_again)
-        self.reports = JobReports(self.jobs, store, scheduler, clock, wall)
+        self.reports = JobReports(ChainMap(self.jobs, self._ending), store, clock, wall)
+        self._attempts_max = settings.poison_threshold
+        self._retry_log = RetryLog()
 
     @property
     def scheduler(self) -> Scheduler:
@@ -107,13 +112,36 @@ class JobRunner:
         """Give the tasks of a worker to others."""
         name = self._workers.remove(ref)
         if name is not None:
-            for lost in self._scheduler.lose_worker(name):
-                self._on_lost(lost)
+            leases = list(self._scheduler.workers[name].leases.values())
+            self._recover(leases, self._scheduler.lose_worker(name), f"worker {name} was lost")
             self.kept.lose_worker(name)
 
     def drain_worker(self, ref: Ref) -> None:
         """Send a worker no more tasks."""
         self._workers.drain(ref)
+
+    def _recover(self, leases: list[Lease], lost: list[Lost], cause: str) -> None:
+        """Log the retries of the tasks of dead leases, and fail the jobs that have `lost` ones."""
+        failed = {each.job for each in lost}
+        for lease in leases:
+            job = self.jobs.get(lease.job.plan.id)
+            if job is not None and job.times is not None:
+                job.times.retries = lease.job.retried
+                if job.opened.id not in failed:
+                    self._log_retry(job.opened, job.times, lease, cause)
+        for each in lost:
+            self._on_lost(each)
+
+    def _log_retry(self, opened: OpenJob, times: JobTimes, lease: Lease, cause: str) -> None:
+        spans = [each for span in lease.left for each in lease.job.done.missing(*span)]
+        if not spans:
+            return  # a copy of the batch has finished them
+        first, count = spans[0][0], sum(stop - start for start, stop in spans)
+        tasks = f"task {first}" if count == 1 else f"{count} tasks from task {first}"
+        what = f"{tasks} of flow {opened.flow!r} (job {opened.id!r})"
+        text = retry_text(what, lease.job.deaths.at(first)[0], self._attempts_max, cause, 0.0)
+        times.add_log(lease.worker.name, [LogLine(self._wall(), "WARNING", LOGGER, text)])
+        self._retry_log.write(opened.flow, self._clock(), lambda: text)
 
     def _on_lost(self, lost: Lost) -> None:
         job = self.jobs.get(lost.job)
@@ -134,7 +162,9 @@ class JobRunner:
             return
         known = self.jobs.get(opened.id)
         if known is not None and known.submitter != client:
-            error = described(JobError(f"job {opened.id!r}: another client is just submitting it"))
+            error = described(
+                JobError(f"job {opened.id!r}: another client is submitting it right now")
+            )
             self._tell(client, JobEnded(opened.id, "failed", error=error))
             return
         if known is not None and known.client is None:
@@ -222,7 +252,7 @@ class JobRunner:
         """Tell a client the results of a durable job, those that come too."""
         stored = self._store.table.jobs.get(job_id)
         if stored is None:
-            error = described(JobNotFound(f"no job {job_id!r} is known here"))
+            error = described(JobNotFound(f"no job {job_id!r} is known to the coordinator"))
             self._tell(client, JobEnded(job_id, "unknown", error=error))
             return
         opened = replace(stored.opened, others=None, context=None)
@@ -334,8 +364,10 @@ class JobRunner:
 
     def on_crashed(self, crashed: BatchCrashed) -> None:
         """Take in that a batch has ended its process, as if it had ended the whole worker."""
-        for lost in self._scheduler.lose_lease(crashed.lease):
-            self._on_lost(lost)
+        lease = self._scheduler.leases.get(crashed.lease)
+        if lease is not None:
+            cause = f"a process of worker {lease.worker.name} crashed"
+            self._recover([lease], self._scheduler.lose_lease(crashed.lease), cause)
 
     def _check_done(self, job: RunningJob) -> None:
         total = job.input.total

@@ -17,11 +17,12 @@ class JobTimes:
     take no room.
     """
 
-    __slots__ = ("_shares", "_transfer_s", "began_at", "log")
+    __slots__ = ("_shares", "_transfer_s", "began_at", "log", "retries")
 
     def __init__(self, now: float) -> None:
         self.began_at = now
         self.log: deque[LogLine] = deque(maxlen=LOG_LINES)
+        self.retries = 0  # tasks that were lost with a worker
         self._transfer_s = 0.0
         self._shares: dict[str, tuple[int, float]] = {}  # by worker: tasks, and seconds
 
@@ -39,10 +40,10 @@ class JobTimes:
             LogLine(line.at, line.level, line.logger, line.text, worker) for line in lines
         )
 
-    def trace(self, opened_at: float, retries: int) -> JobTrace:
+    def trace(self, opened_at: float) -> JobTrace:
         """Return the sums."""
         shares = [WorkerShare(name, *share) for name, share in self._shares.items()]
         shares.sort(key=lambda share: share.running_s / share.tasks, reverse=True)
         running_s = sum(share.running_s for share in shares)
         queued_s = self.began_at - opened_at
-        return JobTrace(queued_s, running_s, self._transfer_s, retries, shares)
+        return JobTrace(queued_s, running_s, self._transfer_s, self.retries, shares)

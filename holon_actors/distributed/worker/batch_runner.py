@@ -52,7 +52,7 @@ class BatchRunner:
         self._slice_stop = message.start  # the end of the one that runs
         self._next = message.start  # the first task that has no result
         self._began = clock()
-        self._one_by_one = False
+        self._one_by_one = server.retries
         self._batch: Batch | None = None
         self._execution: Execution[Any] | None = None
 
@@ -92,7 +92,7 @@ class BatchRunner:
     def _run_rest(self) -> None:
         first = self._next - self._message.start
         items = self._items[first : first + 1] if self._one_by_one else self._items[first:]
-        self._batch = Batch(items, self._clock)
+        self._batch = Batch(items, self._clock, raises=self._server.retries)
         self._call(self._batch)
 
     def _call(self, value: Any) -> None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from dataclasses import replace
-from importlib.metadata import version
 from typing import Any
 
+from holon_actors import __version__
 from holon_actors.actors import Actor, ActorRef, Terminated
 from holon_actors.distributed.kept import DropKept, KeptResults, KeptSent, SendKept
 from holon_actors.distributed.messages import (
@@ -119,7 +119,7 @@ class WorkerActor(Actor):
             [served.name, served.version, not served.flow.meta.at_most_once]
             for served in self._server.catalog
         ]
-        ready = WorkerReady(self._name, self._slots, flows, version("holon-actors"))
+        ready = WorkerReady(self._name, self._slots, flows, __version__)
         coordinator.tell(ready, self.ref)
 
     def _know(self, coordinator: ActorRef[Any]) -> None:
@@ -148,7 +148,9 @@ class WorkerActor(Actor):
 
     def _run(self, message: RunBatch, sender: ActorRef[Any]) -> None:
         if not self._obey(message.epoch, sender):
-            sender.tell(BatchRefused(message.lease, "another coordinator leads", 1.0), self.ref)
+            sender.tell(
+                BatchRefused(message.lease, "another coordinator is the leader", 1.0), self.ref
+            )
             return
         key = sender, message.lease
 

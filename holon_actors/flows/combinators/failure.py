@@ -169,17 +169,17 @@ def retry(
     *,
     max_delay: float = 60.0,
 ) -> Any:
-    """Run `f` again if it fails, at most `1 + max_retries` times in all. If the last run fails too,
-    its error is raised unchanged.
+    """Retry `f` if it fails, for at most `1 + max_retries` attempts in total. If the last attempt
+    fails too, its error is raised unchanged.
 
     Args:
         f: the flow or function.
-        max_retries: the number of runs after the first.
-        delay: the seconds before the first retry; 0 retries at once.
+        max_retries: the number of attempts after the first.
+        delay: the seconds before the first retry; 0 retries immediately.
         backoff: how the delay grows: "constant", "linear" or "exponential" (doubles each time).
         jitter: wait a random part of each delay (full jitter), so that callers that failed together
             do not retry together.
-        retry_on: the exception class, or a tuple of classes, to retry after. `FlowInputError` and
+        retry_on: the exception class, or a tuple of classes, to retry on. `FlowInputError` and
             cancellation are never retried.
         max_delay: the upper limit for a single delay, in seconds.
 

@@ -67,7 +67,7 @@ class Batches:
         again, one by one. Async flows mostly wait, and do that side by side.
         """
         flow = self._settings.flow
-        if flow.is_async or flow.meta.at_most_once or message.attempts > 1:
+        if flow.is_async or flow.meta.at_most_once or message.attempts > 1 or self._server.retries:
             return False
         is_traced = call.trace is not None or call.baggage
         return not is_traced and call.idempotency_key is None and call.timeout is None

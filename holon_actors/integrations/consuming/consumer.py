@@ -30,11 +30,13 @@ _RESTARTS = OneForOne(max_restarts=1_000, window=3600.0, backoff=Backoff(initial
 
 @wire_named("holon_actors.integrations.consuming.consumer.ConsumerStuck")
 class ConsumerStuck(HolonError):
-    """A consumer has made no progress for a minute, though its broker answers. It begins anew."""
+    """A consumer made no progress for a minute although its broker responds. The consumer restarts
+    its session.
+    """
 
 
 class Consumer(FlowServing):
-    """Runs a flow on the messages of a broker. Subclasses make the source."""
+    """Runs a flow on the messages of a broker. Subclasses create the source."""
 
     def __init__(
         self,
@@ -57,9 +59,9 @@ class Consumer(FlowServing):
         raise NotImplementedError
 
     async def start(self) -> None:
-        """Read from now on. While the broker is away, the consumer waits for it. Raises
-        `ConfigError` if it refuses the login, does not have what is to be read, or the consumer has
-        started before. A `stop` meanwhile ends the wait.
+        """Start consuming. While the broker is unreachable, the consumer waits for it; `stop`
+        interrupts that wait. Raises `ConfigError` if the broker rejects the login or does not have
+        the source to read, or if the consumer has started before.
         """
         # An engine that the consumer has started has stopped with it.
         check_first_start(type(self).__name__, has_started=self._started_engine)
@@ -110,19 +112,19 @@ class Consumer(FlowServing):
 
     @property
     def last_progress(self) -> float | None:
-        """The time of the event loop at which the last poll has ended, also one in vain."""
+        """The event loop's time at which the last poll finished, even an unsuccessful one."""
         return None if self._session is None else self._session.last_turn
 
     @property
     def lag(self) -> int | None:
-        """How many messages wait that nobody has begun, as the broker said last. None if it did not
-        say.
+        """The number of messages that no consumer has started, as the broker last reported it. None
+        if the broker has not reported it.
         """
         return None if self._session is None else self._session.source.lag
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Read no more, and wait for the messages under way, for `timeout` seconds at most. Returns
-        the number of those that had to be given up: they come again.
+        """Stop reading, and wait up to `timeout` seconds for the messages in flight. Returns the
+        number of messages that were abandoned; the broker redelivers them.
         """
         self._is_leaving = True
         try:
@@ -131,7 +133,7 @@ class Consumer(FlowServing):
             self._has_drained = True
 
     async def stop(self) -> None:
-        """Drain, and leave the group. After a drain nothing is waited for again."""
+        """Drain, and leave the consumer group. After an earlier drain, this does not wait again."""
         try:
             await self.drain(0.0 if self._has_drained else DRAIN_S)
         finally:

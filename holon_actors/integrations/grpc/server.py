@@ -42,17 +42,18 @@ class GrpcServer(FlowServing):
     """Serves flows as methods of one gRPC service, from `start` to `stop`, or within `async with`.
 
     - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
-    - `flows`: by the names of their methods, or as a list.
-    - `engine`: runs the flows; by default one of the server's own, for 200 at a time.
-    - `service`: the name of the service, with its package.
+    - `flows`: a mapping from method names to flows, or a list of flows.
+    - `engine`: runs the flows. By default the server creates one that runs 200 concurrently.
+    - `service`: the name of the service, including its package.
     - `credentials`: for TLS, see `server_credentials`.
-    - `max_body`: of a request, in bytes or as "4MiB".
-    - `idempotency_store`: keeps the answers of calls with a key; by default the memory.
-    - `tokens`: callers have to send one of them, as `authorization: Bearer TOKEN` in the metadata.
-      Health checks need none.
-    - `drain_delay`: how many seconds of a drain calls are still taken, once health checks know.
+    - `max_body`: the maximum size of a request, in bytes or as a string such as "4MiB".
+    - `idempotency_store`: stores the responses of calls with a key; in memory by default.
+    - `tokens`: callers must send one of them, as `authorization: Bearer TOKEN` in the metadata.
+      Health checks need no token.
+    - `drain_delay`: for how many seconds a draining server still accepts calls after its health
+      checks report the shutdown.
 
-    Raises `MissingExtra` without grpcio, and `ConfigError` for a name that gRPC cannot have.
+    Raises `MissingExtra` without grpcio, and `ConfigError` for a name that is invalid in gRPC.
     """
 
     def __init__(
@@ -89,8 +90,8 @@ class GrpcServer(FlowServing):
         self._changing = asyncio.Lock()  # held by `start` and `stop`
 
     async def start(self) -> None:
-        """Listen. Raises `EndpointInUse`, which is an `OSError`, if that cannot be, and
-        `ConfigError` if the server has started before.
+        """Start listening. Raises `EndpointInUse`, an `OSError`, if the address cannot be bound,
+        and `ConfigError` if the server has started before.
         """
         async with self._changing:
             check_first_start("GrpcServer", has_started=self._listener is not None)
@@ -119,7 +120,7 @@ class GrpcServer(FlowServing):
             else:
                 self.port = server.add_secure_port(self.address, self._credentials)
         except RuntimeError as error:
-            raise EndpointInUse(self.address, "gRPC cannot listen there") from error
+            raise EndpointInUse(self.address, "gRPC cannot bind this address") from error
         await whole(server.start())
         await self._methods.become_ready()
         self._begin(flows)
@@ -134,7 +135,7 @@ class GrpcServer(FlowServing):
         await self._methods.become_unready()
 
     async def stop(self) -> None:
-        """Drain, and end. A start that is under way ends first."""
+        """Drain, and stop the server. Waits for a `start` that is in progress."""
         async with self._changing:
             try:
                 await self.drain()
@@ -163,8 +164,8 @@ def _check_free(host: str, port: int) -> None:
 
 
 def server_credentials(certificate: str, key: str, clients: str | None = None) -> Any:
-    """Return what a server needs for TLS, from the paths of PEM files. With `clients`, a file of
-    authorities, only callers with a certificate of theirs are let in.
+    """Return a server's TLS credentials, given the paths of PEM files. With `clients`, a file of
+    certificate authorities, the server accepts only clients with a certificate from one of them.
     """
     try:
         import grpc  # noqa: PLC0415  # an extra

@@ -57,20 +57,21 @@ class HttpServer(FlowServing):
     """Serves flows at paths, from `start` to `stop`, or within `async with HttpServer(...)`.
 
     - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
-    - `flows`: by path, as `{"/add": add}`, or as a list, at their names.
-    - `engine`: runs the flows; by default one of the server's own, for 200 at a time.
-    - `max_body`: of a request, in bytes or as "1MB".
-    - `max_timeout`: callers that ask for more time get this: seconds, or text such as "10min".
-    - `idempotency_store`: keeps the answers of calls with a key; by default the memory.
+    - `flows`: a mapping from paths to flows, such as `{"/add": add}`, or a list of flows, each
+      served at its name.
+    - `engine`: runs the flows. By default the server creates one that runs 200 concurrently.
+    - `max_body`: the maximum size of a request body, in bytes or as a string such as "1MB".
+    - `max_timeout`: caps the timeout that a caller requests; seconds, or a string such as "10min".
+    - `idempotency_store`: stores the responses of calls with a key; in memory by default.
     - `tls`: an `ssl.SSLContext`.
-    - `tokens`: callers have to send one of them as `Authorization: Bearer`.
+    - `tokens`: callers must send one of them as `Authorization: Bearer`.
     - `cors`: origins whose pages may call the flows, or "*".
     - `access_log`: log each request to `holon_actors.access`.
-    - `drain_delay`: how many seconds of a drain calls are still taken: `/readyz` says 503 by then,
-      which load balancers take a while to notice.
+    - `drain_delay`: for how many seconds a draining server still accepts calls. `/readyz` already
+      returns 503, which load balancers take a while to notice.
 
-    `server.asgi` is the same server for ASGI servers and applications, and `server.application()`
-    for those of aiohttp. They need no `start`.
+    `server.asgi` is the same server as an ASGI application, and `server.application()` as an
+    aiohttp application. Neither needs `start`.
     """
 
     def __init__(
@@ -174,7 +175,7 @@ class HttpServer(FlowServing):
             allowed = {"Allow": "GET, HEAD, OPTIONS"}
             if request.method == "OPTIONS":
                 return Response(status=204, headers=allowed)
-            return problem(405, f"{path} takes GET, not {request.method}", headers=allowed)
+            return problem(405, f"{path} accepts GET, not {request.method}", headers=allowed)
         if path in self._pages:
             headers, body = self._pages[path]
             if path == "/openapi.json" and request.prefix.strip("/"):
@@ -186,7 +187,7 @@ class HttpServer(FlowServing):
             kind = "text/plain; version=0.0.4; charset=utf-8"
             return Response(status=200, headers={"Content-Type": kind}, body=text.encode())
         if path == "/readyz" and not self.ready:
-            return problem(503, "the server is about to end", kind="draining")
+            return problem(503, "the server is shutting down", kind="draining")
         return Response(status=200, headers={"Content-Type": "text/plain"}, body=b"ok\n")
 
     async def _prepare(self) -> FlowApp:
@@ -228,8 +229,8 @@ class HttpServer(FlowServing):
     # --- life ---
 
     def application(self) -> web.Application:
-        """Return an application of aiohttp, to run or to mount in another one by `add_subapp`. The
-        server stops with it.
+        """Return an aiohttp application, to run or to mount in another one with `add_subapp`. The
+        server stops when the application does.
         """
         handler = self._handler(is_routed=True)
         from aiohttp import web  # noqa: PLC0415  # an extra
@@ -256,8 +257,8 @@ class HttpServer(FlowServing):
         return handler_of(self.answer, self._limits, is_routed=is_routed)
 
     async def start(self) -> None:
-        """Listen. Raises `EndpointInUse`, an `OSError`, if the port is taken, and `ConfigError`
-        if the server has started before.
+        """Start listening. Raises `EndpointInUse`, an `OSError`, if the port is taken, and
+        `ConfigError` if the server has started before.
         """
         async with self._changing:
             check_first_start("HttpServer", has_started=self._runner is not None)
@@ -299,9 +300,8 @@ class HttpServer(FlowServing):
         return f"{'http' if self._tls is None else 'https'}://{host}:{self.port}"
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Take no new calls, and wait for those under way, for `timeout` seconds at most. Returns
-        the number of calls that had to be cancelled. For `drain_delay` seconds calls are still
-        taken.
+        """Stop accepting calls after `drain_delay` seconds, and wait up to `timeout` seconds for
+        the calls in flight. Returns the number of calls that had to be cancelled.
         """
         self._follow_loop()
         async with self._starting:
@@ -311,7 +311,7 @@ class HttpServer(FlowServing):
         return await super().drain(timeout)
 
     async def stop(self) -> None:
-        """Drain, and end. A start that is under way ends first."""
+        """Drain, and stop the server. Waits for a `start` that is in progress."""
         async with self._changing:
             try:
                 await self.drain()

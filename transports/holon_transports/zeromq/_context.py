@@ -10,7 +10,7 @@ from contextvars import copy_context
 
 import zmq
 
-from holon_transports.throttle import Throttle
+from holon_actors.util.throttle import Throttle
 from holon_transports.transport import Receiver
 from holon_transports.zeromq.settings import ZmqSettings
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from holon_transports.throttle import Throttle
-
 from holon_actors.distributed.consensus.events import MessageRefused
 from holon_actors.distributed.consensus.member.member_state import MemberState
+from holon_actors.util.throttle import Throttle
 
 __all__ = ["Refusals"]
 
@@ -43,5 +42,7 @@ class Refusals:
         if not throttle.admit(self._clock()):
             return
         count = throttle.drain() + 1
-        self._log.warning("%d messages of %s refused, the last: %.500s", count, sender, reason)
+        self._log.warning(
+            "rejected %d messages from %s, last reason: %.500s", count, sender, reason
+        )
         self._member_state.feed.push(MessageRefused(sender, reason[:500], count))

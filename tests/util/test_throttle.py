@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from holon_transports.throttle import Throttle
 from hypothesis import given
 from hypothesis import strategies as st
+
+from holon_actors.util.throttle import Throttle
 
 GAPS = st.lists(st.floats(0, 3, allow_nan=False), max_size=80)
 

@@ -1,0 +1,67 @@
+"""Logs retries: one line for each, at a bounded rate, whichever layer makes them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from threading import Lock
+
+from holon_actors.util.throttle import Throttle
+
+__all__ = ["LOGGER", "RetryLog", "cause_of", "retry_text"]
+
+LOGGER = "holon_actors.retries"
+
+_LINES_MAX = 10  # for one flow within the window
+_WINDOW_S = 10.0
+_FLOWS_MAX = 1000
+_CAUSE_CHARS = 200
+
+_logger = logging.getLogger(LOGGER)
+
+
+def cause_of(error: BaseException) -> str:
+    """Return the class and the text of an error, shortened and on one line."""
+    try:
+        text = str(error)
+    except Exception:  # noqa: BLE001  # a `__str__` of the user's
+        text = ""
+    if len(text) > _CAUSE_CHARS:
+        text = f"{text[: _CAUSE_CHARS - 3]}..."
+    text = text if text.isprintable() else repr(text)
+    return f"{type(error).__name__}: {text}" if text else type(error).__name__
+
+
+def retry_text(what: str, attempt: int, attempts_max: int, cause: str, delay_s: float) -> str:
+    """Return the line for a retry. `attempt` is the one that has failed, counted from 1."""
+    when = f"in {delay_s:.3g} s" if delay_s > 0 else "at once"
+    return f"{what} failed on attempt {attempt} of {attempts_max}, retrying {when}: {cause}"
+
+
+class RetryLog:
+    """Logs retries as warnings. Each flow has its own rate limit, so that one that fails all the
+    time does not hide the others. Any thread may use it.
+    """
+
+    __slots__ = ("_lock", "_throttles")
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._throttles: dict[str, Throttle] = {}
+
+    def __reduce__(self) -> tuple[type[RetryLog], tuple[()]]:
+        return RetryLog, ()  # a flow takes its log to a worker process
+
+    def write(self, flow: str, now: float, text: Callable[[], str]) -> None:
+        """Log `text()`, or only count the retry if the flow is over its limit."""
+        with self._lock:
+            throttle = self._throttles.get(flow)
+            if throttle is None:
+                if len(self._throttles) >= _FLOWS_MAX:
+                    del self._throttles[next(iter(self._throttles))]
+                throttle = self._throttles[flow] = Throttle(_LINES_MAX, _WINDOW_S)
+            if not throttle.admit(now):
+                return
+            skipped = throttle.drain()
+        more = f" ({skipped} earlier retries were not logged)" if skipped else ""
+        _logger.warning("%s%s", text(), more)
