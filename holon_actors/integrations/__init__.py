@@ -1,1 +1,1 @@
-"""Ways in and out that other systems speak: HTTP, gRPC, Kafka and Redis."""
+"""Integrations with other systems: HTTP, gRPC, Kafka and Redis."""

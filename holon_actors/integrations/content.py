@@ -40,7 +40,7 @@ def _read_json(body: bytes, exact: bool) -> Any:
     except UnicodeDecodeError as error:
         raise ContentError(f"the content is not UTF-8 at byte {error.start}") from None
     except UnicodeEncodeError:
-        raise ContentError("the content has half of a surrogate pair") from None
+        raise ContentError("the content contains an unpaired surrogate") from None
     except RecursionError:
         raise ContentError("the content is nested too deeply") from None
     except ValueError as error:
@@ -48,7 +48,7 @@ def _read_json(body: bytes, exact: bool) -> Any:
 
 
 def _refuse(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no JSON")
+    raise ValueError(f"{name} is not valid JSON")
 
 
 _PLAIN = json.JSONDecoder(parse_constant=_refuse)
@@ -77,7 +77,7 @@ def _write_bytes(value: Any) -> bytes:
     if isinstance(value, str):
         return value.encode("utf-8", "replace")
     if not isinstance(value, bytes | bytearray | memoryview):
-        raise TypeError(f"a result of type {type(value).__name__} is neither bytes nor text")
+        raise TypeError(f"a result of type {type(value).__name__} is neither bytes nor a string")
     return bytes(value)
 
 

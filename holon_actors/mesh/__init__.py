@@ -1,4 +1,4 @@
-"""Flows as named services that find each other."""
+"""The service mesh: flows as named services, with discovery and load balancing."""
 
 from holon_actors.mesh.balancing import BalancerSettings
 from holon_actors.mesh.discovery import (

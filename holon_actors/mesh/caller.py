@@ -148,7 +148,7 @@ class Caller:
         if self.actor is None:
             raise SystemNotRunning("the router has not started, or has been stopped")
         if asyncio.get_running_loop() is not self.system.loop:
-            raise WrongThread("router", "the event loop of the router is another one")
+            raise WrongThread("router", "the router runs on a different event loop")
 
     async def run(self, calling: Calling) -> Any:
         """Return the result of the flow, or raise its error."""
@@ -273,7 +273,9 @@ class Caller:
             return None, End("lost", str(error), Outcome.UNREACHABLE)
         except CodecError as error:
             what = "input" if error.message == _CALL else "result"
-            text = f"service {message.flow!r}, at {node.url}: the {what} cannot travel: {error}"
+            text = (
+                f"service {message.flow!r}, at {node.url}: the {what} cannot be serialized: {error}"
+            )
             raise CodecError(text) from error
         return answered, outcome_of(answered.code, answered.retry_after_s)
 
@@ -305,7 +307,7 @@ class Caller:
         calling.urls.append(pick.endpoint.address)
         if end.kind == "timed out":
             urls = dict.fromkeys(calling.urls)
-            raise CallTimeout(calling.service, "no answer in time", urls)
+            raise CallTimeout(calling.service, "timed out without a response", urls)
         found = calling.found
         calling.lost += end.kind == "lost"
         again = may_retry(end, calling.lost, at_most_once=calling.at_most_once)
@@ -368,9 +370,9 @@ def _check_texts(**arguments: Any) -> None:
     """Raise `ConfigError` unless each argument is a text, or None if the call can do without."""
     for name, value in arguments.items():
         if not isinstance(value, str) and (value is not None or name == "service"):
-            raise ConfigError(f"{name}={value!r}: a text")
+            raise ConfigError(f"{name}={value!r}: must be a string")
     if arguments["idempotency_key"] == "":  # of a request without one, say: no two are the same
-        raise ConfigError("idempotency_key='': a text that is not empty, or None")
+        raise ConfigError("idempotency_key='': must be a non-empty string, or None")
 
 
 def result_of(answered: Answered) -> Any:
@@ -382,22 +384,22 @@ def result_of(answered: Answered) -> Any:
 def missing_service(table: ServiceTable, name: str, version: str | None) -> MeshError:
     """Return the error for a service that the table does not have."""
     if ending := table.ending(name, version):
-        return NoHealthyEndpoint(name, "the nodes that have it take no more calls", ending)
+        return NoHealthyEndpoint(name, "all nodes that serve it are draining", ending)
     versions = table.versions(name)
     if version is not None and versions:
-        return ServiceNotFound(name, f"no version {version!r}; there is {listed(versions)}")
+        return ServiceNotFound(name, f"no version {version!r}; available: {listed(versions)}")
     flows = table.flows
     names = ", ".join(flows[:20]) + (", ..." if len(flows) > 20 else "")
     nodes = len(table.nodes)
     out_of_reach = table.out_of_reach
     if not nodes and out_of_reach:
         reason = next(iter(out_of_reach.values()))
-        return NoHealthyEndpoint(name, f"no node answers: {reason}", out_of_reach)
+        return NoHealthyEndpoint(name, f"no node is reachable: {reason}", out_of_reach)
     if not nodes and table.is_awaited:
-        return NoHealthyEndpoint(name, "discovery has not answered yet")
+        return NoHealthyEndpoint(name, "discovery has not responded yet")
     if not nodes:
-        return ServiceNotFound(name, "discovery knows no node that answers")
-    text = f"none of {nodes} nodes has it; there is {names or 'none'}"
+        return ServiceNotFound(name, "discovery found no reachable node")
+    text = f"none of {nodes} nodes serves it; available: {names or 'none'}"
     if out_of_reach:
-        text += f"; another is not used: {next(iter(out_of_reach.values()))}"
+        text += f"; another node is not used: {next(iter(out_of_reach.values()))}"
     return ServiceNotFound(name, text, out_of_reach)

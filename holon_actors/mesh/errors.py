@@ -18,7 +18,9 @@ __all__ = [
 
 @wire_named("holon_actors.mesh.errors.MeshError")
 class MeshError(HolonError):
-    """Base of the errors of calls to services. `service` is its name, `endpoints` those tried."""
+    """Base class for the errors of calls to services. `service` is the service's name, and
+    `endpoints` lists the endpoints that were tried.
+    """
 
     def __init__(self, service: str, text: str, endpoints: Iterable[str] = ()) -> None:
         self.service = service
@@ -30,18 +32,18 @@ class MeshError(HolonError):
 
 @wire_named("holon_actors.mesh.errors.ServiceNotFound")
 class ServiceNotFound(MeshError, LookupError):
-    """No node that is known offers the service, or none in this version."""
+    """No known node offers the service, or none offers this version."""
 
 
 @wire_named("holon_actors.mesh.errors.NoHealthyEndpoint")
 class NoHealthyEndpoint(MeshError, ConnectionError):
-    """All nodes that offer the service were out of reach or ending. The call has had no effect."""
+    """All nodes that offer the service were unreachable or draining. The call had no effect."""
 
 
 @wire_named("holon_actors.mesh.errors.ServiceOverloaded")
 class ServiceOverloaded(MeshError):
-    """The nodes refused the call, as they have too much to do. It has had no effect. Try again
-    after `retry_after` seconds.
+    """The nodes rejected the call because they are overloaded. The call had no effect. Retry after
+    `retry_after` seconds.
     """
 
     def __init__(
@@ -53,4 +55,4 @@ class ServiceOverloaded(MeshError):
 
 @wire_named("holon_actors.mesh.errors.CallTimeout")
 class CallTimeout(MeshError, TimeoutError):
-    """No answer came in time. The flow may have run."""
+    """No response arrived in time. The flow may have run."""

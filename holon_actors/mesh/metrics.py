@@ -12,13 +12,13 @@ NODES = Metric("holon_mesh_nodes", "gauge", "Nodes that the router knows.")
 CALLS = Metric(
     "holon_mesh_calls_total",
     "counter",
-    "Calls to flows on other nodes that were answered, by the answer.",
+    "Calls to flows on other nodes that got a response, by outcome.",
     ("flow", "code"),
 )
 SECONDS = Metric(
     "holon_mesh_call_seconds",
     "histogram",
-    "The time from a call of another node to its answer.",
+    "The time from a call to another node until its response.",
     ("flow",),
 )
 ENDPOINTS = Metric(

@@ -52,19 +52,19 @@ _logger = logging.getLogger("holon_actors")
 
 
 class MeshNode(FlowHost):
-    """Serves flows to routers, from the begin of `async with MeshNode(...) as node:` to its end.
+    """Serves flows to routers, within `async with MeshNode(...) as node:`.
 
-    - `name`: the service, which replicas have in common. `instance` tells them apart: by default
-      host and port.
+    - `name`: the service name, which replicas share. `instance` distinguishes them; by default it
+      is host and port.
     - `port` binds loopback; `bind` is any other endpoint, such as "tcp://0.0.0.0:3000".
-    - `discovery`: tells others of this node, if it can.
-    - `flows`: what is served from the begin, by name or as a list. See also `register`.
-    - `engine`: runs the flows; by default one of the node's own, for 200 at a time.
-    - `idempotency_store`: keeps the answers of calls with a key; by default the memory.
-    - `drain_delay`: how many seconds the node goes on taking calls after others were told that it
-      ends, for those whose news is old.
+    - `discovery`: announces this node to others, if it supports that.
+    - `flows`: the initial flows, as a mapping from names or as a list. See also `register`.
+    - `engine`: runs the flows. By default the node creates one that runs 200 concurrently.
+    - `idempotency_store`: stores the responses of calls with a key; in memory by default.
+    - `drain_delay`: for how many seconds the node still accepts calls after announcing its
+      shutdown, for routers with stale information.
     - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
-    - `system`: an actor system that listens, to use instead of one of the node's own.
+    - `system`: a listening actor system to use. By default the node creates one.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class MeshNode(FlowHost):
         system: ActorSystem | None = None,
     ) -> None:
         if (port, bind, system).count(None) != 2:
-            raise ConfigError("MeshNode(...): one of port=, bind= and system=")
+            raise ConfigError("MeshNode(...): pass exactly one of port=, bind= and system=")
         check_seconds("drain_delay", drain_delay)
         if discovery is not None:
             check_discovery(discovery)
@@ -111,8 +111,8 @@ class MeshNode(FlowHost):
 
     @property
     def endpoint(self) -> str:
-        """Where others find the node, such as "tcp://127.0.0.1:3000". Raises `ConfigError` before
-        the start.
+        """The node's address, such as "tcp://127.0.0.1:3000". Raises `ConfigError` before the node
+        has started.
         """
         if self.system.endpoint is None:
             raise ConfigError(f"MeshNode({self.name!r}) has not started")
@@ -127,8 +127,8 @@ class MeshNode(FlowHost):
     # --- life ---
 
     async def start(self) -> None:
-        """Listen, and let others find the node. Raises the errors of listening, and `ConfigError`
-        if the node has started before.
+        """Start listening, and announce the node. Raises an error if the address cannot be bound,
+        and `ConfigError` if the node has started before.
         """
         check_first_start(f"MeshNode({self.name!r})", has_started=self._server is not None)
         try:
@@ -162,7 +162,7 @@ class MeshNode(FlowHost):
         await finding
 
     async def stop(self) -> None:
-        """Drain, and end. Does nothing more if it is called again."""
+        """Drain, and stop the node. A second call has no further effect."""
         try:
             await self.drain()
             if self._actor is not None:
@@ -185,7 +185,7 @@ class MeshNode(FlowHost):
             async with asyncio.timeout(WITHDRAW_S):
                 await self._discovery.withdraw(self._address)
         except Exception as error:  # noqa: BLE001  # whatever a discovery raises
-            _logger.warning("node %s: discovery was not told of its end: %r", self.name, error)
+            _logger.warning("node %s: could not deregister from discovery: %r", self.name, error)
 
     # --- flows ---
 
@@ -194,7 +194,7 @@ class MeshNode(FlowHost):
         self._tell(Offers(self.name, self.instance, self.ready, tuple(map(offer_of, added)), gone))
 
     def offers(self) -> Offers:
-        """Return everything that the node offers at the moment, as routers are told."""
+        """Return everything that the node currently offers, in the form that routers receive."""
         offers = tuple(map(offer_of, self._catalog))
         return Offers(self.name, self.instance, self.ready, offers, complete=True)
 
@@ -207,7 +207,7 @@ class MeshNode(FlowHost):
     # --- the mesh, as this node sees it ---
 
     async def call(self, service: str, data: Any = None, **options: Any) -> Any:
-        """Call a flow of any node that `discovery` tells of; without it, of this node. May be
+        """Call a flow on any node that `discovery` finds; without discovery, on this node. May be
         awaited on any event loop. See `Router.call`.
         """
         loop = self.system.loop
@@ -221,8 +221,8 @@ class MeshNode(FlowHost):
             return await without_slot(self._router.call(service, data, **options))
         if self._server is None or own not in self._catalog.names:
             raise ConfigError(
-                f"MeshNode({self.name!r}) has no flow {service!r}, and knows no other nodes: give"
-                " it discovery="
+                f"MeshNode({self.name!r}) has no flow {service!r}, and knows no other nodes: pass"
+                " discovery="
             )
         return await self._call_own(self._server, own, data, **options)
 
@@ -259,7 +259,7 @@ class MeshNode(FlowHost):
         return answer.value
 
     async def route(self, call: Call) -> Answer:
-        """Pass on a call of a flow that is not served here under this name."""
+        """Forward a call to a flow that this node does not serve under that name."""
         assert self._server is not None
         own = call.flow.removeprefix(f"{self.name}/")
         here = await self._server.answer(replace(call, flow=own))
@@ -305,12 +305,12 @@ def _instance_at(endpoint: str) -> str:
 async def call(service: str, data: Any = None, **options: Any) -> Any:
     """Call a service from a flow that a node serves, through that node. See `Router.call`.
 
-    A node without `discovery` finds its own flows only. Raises `ConfigError` if it does not have
-    the flow, and outside of a flow that a node serves.
+    A node without `discovery` finds only its own flows. Raises `ConfigError` if such a node does
+    not have the flow, or if the caller is not a flow that a node serves.
     """
     node = current_node.get()
     if node is None:
-        raise ConfigError("mesh.call(...): only in a flow that a node serves; use a Router")
+        raise ConfigError("mesh.call(...) works only in a flow that a node serves; use a Router")
     return await node.call(service, data, **options)
 
 

@@ -122,7 +122,7 @@ class DiscoveryActor(Actor):
 
     def _on_failure(self, error: BaseException) -> None:
         """Keep the nodes that are known, and listen again after a pause."""
-        _logger.warning("discovery failed, and is asked again: %r", error)
+        _logger.warning("discovery failed, retrying: %r", error)
         self._check_known()
         self._failures += 1
         pause_s = jittered_backoff_s(self._failures, RETRY_S, RETRY_MAX_S, self.system.rng)

@@ -36,19 +36,20 @@ TIMEOUT_S = 30.0
 
 
 class Router(SystemUser, Startable):
-    """Sends calls to the nodes that serve a flow, and to others when those fail.
+    """Sends calls to the nodes that serve a flow, and fails over to other nodes.
 
-    Use it as `async with Router(discovery=...) as router:`. It knows the first nodes from then on.
+    Use it as `async with Router(discovery=...) as router:`. Inside the block the router knows the
+    initial nodes.
 
-    - `strategy`: who gets the next call: "least-loaded", "peak-ewma", "round-robin", "random" or
-      "consistent-hash".
+    - `strategy`: the load-balancing strategy: "least-loaded", "peak-ewma", "round-robin", "random"
+      or "consistent-hash".
     - `settings`: the limits of the balancer, for all services.
-    - `retry_budget`: how many calls of a service may be made again, as a share of all.
-    - `timeout`: in seconds, for calls without one.
-    - `security`, `insecure`, `heartbeat`: as for `ActorSystem`. A node that dies is noticed within
-      two heartbeats.
-    - `name`: of the router, which its key has to bear.
-    - `system`: the actor system to use; by default the router starts one, and ends it.
+    - `retry_budget`: the share of a service's calls that may be retried.
+    - `timeout`: the default timeout of a call, in seconds.
+    - `security`, `insecure`, `heartbeat`: as for `ActorSystem`. A dead node is detected within two
+      heartbeats.
+    - `name`: the router's name, which must match the name in its key.
+    - `system`: the actor system to use. By default the router starts and stops its own.
     """
 
     def __init__(
@@ -80,7 +81,7 @@ class Router(SystemUser, Startable):
     # --- life ---
 
     async def start(self) -> None:
-        """Find the nodes. Returns once those that are known first have answered, or did not."""
+        """Discover the nodes. Returns once the initial nodes have responded, or failed to."""
         known = self.system.loop.create_future()
         self.system.add_metrics(self._read_metrics)
         self._caller.actor = self.system.spawn(DiscoveryActor, self._discovery, self._table, known)
@@ -91,7 +92,7 @@ class Router(SystemUser, Startable):
             raise
 
     async def stop(self) -> None:
-        """End the links to the nodes. Calls under way end with `SystemNotRunning`."""
+        """Close the links to the nodes. Calls in flight raise `SystemNotRunning`."""
         actor, self._caller.actor = self._caller.actor, None
         self.system.remove_metrics(self._read_metrics)
         await self._release_system(actor)
@@ -113,13 +114,14 @@ class Router(SystemUser, Startable):
     ) -> Any:
         """Run a flow on `data` and return its result, or raise the flow's own error.
 
-        `service` is the name of the flow, or `"calculator/add"` for that of one node's service.
-        Without a `version` any will do. Calls with one `hash_key` go to one node, as far as its
-        load allows. Calls with one `idempotency_key` run once: the others wait for the answer.
-        `timeout` is in seconds; a flow that calls passes on the time that it has left.
+        `service` is the name of the flow, or `"calculator/add"` for the flow of one service.
+        Without a `version`, any version is used. Calls with the same `hash_key` go to the same
+        node, as far as its load allows. Calls with the same `idempotency_key` run once: duplicates
+        wait for the first call's result. `timeout` is in seconds; a calling flow propagates its
+        remaining time.
 
-        A call that a node has not begun goes to another one. A call whose node was lost does too,
-        unless the flow is not idempotent: then it raises `OutcomeUnknown`.
+        A call that a node has not started is retried on another node. So is a call whose node was
+        lost, unless the flow is not idempotent: then the call raises `OutcomeUnknown`.
 
         Raises `ServiceNotFound`, `NoHealthyEndpoint`, `ServiceOverloaded`, `CallTimeout`,
         `FlowInputError` and `CodecError`. May be awaited on any event loop.
@@ -148,21 +150,21 @@ class Router(SystemUser, Startable):
             return await caller.run(calling)
 
     async def hedge(self, service: str, data: Any = None, **options: Any) -> Any:
-        """Like `call`, but a second node is asked too if the first takes longer than usual. The
-        first answer counts, and the other call is cancelled. `options` are those of `call`, without
-        a key.
+        """Like `call`, but also calls a second node if the first takes longer than usual. The first
+        result wins, and the other call is cancelled. `options` are those of `call`, except
+        `idempotency_key`.
 
         Raises `ConfigError` for flows that are not idempotent.
         """
         return await hedged(self._caller, await self._begin(service, data, **options))
 
     def stream(self, service: str, data: Any = None, **options: Any) -> AsyncGenerator[Any, None]:
-        """Yield the items of a flow that is a generator, as they come. `options` are those of
-        `call`, without a key; the timeout is for the whole stream.
+        """Yield the items of a generator flow as they arrive. `options` are those of `call`, except
+        `idempotency_key`; the timeout covers the whole stream.
 
-        The flow ends with its last item, or as the stream is closed, which
-        `async with contextlib.aclosing(router.stream(...)) as items` does. A slow reader holds it
-        up. Raises the errors of `call`.
+        The flow stops after its last item, or when you close the stream, for example with `async
+        with contextlib.aclosing(router.stream(...)) as items`. A slow reader applies backpressure
+        to the flow. Raises the same errors as `call`.
         """
         return stream(self._caller, partial(self._begin, service, data, **options))
 
@@ -187,7 +189,7 @@ class Router(SystemUser, Startable):
         return calling
 
     def describe(self) -> list[dict[str, Any]]:
-        """Return the services that nodes offer, with what is known of their endpoints, as JSON."""
+        """Return the services that nodes offer, with the state of their endpoints, as JSON."""
         return described(self._table, self.system.loop.time())
 
 

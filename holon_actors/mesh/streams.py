@@ -91,7 +91,9 @@ class _Attempt:
                     yield inbox.items.popleft()
                 if inbox.has_gap:
                     text = f"service {self._calling.service!r}, at {node.url}: item {self.read}"
-                    raise CodecError(f"{text} cannot travel; the node's log says why")
+                    raise CodecError(
+                        f"{text} cannot be serialized; see the node's log for the cause"
+                    )
                 if asking.done() and self._is_complete(asking):
                     return
                 inbox.changed.clear()
@@ -134,5 +136,7 @@ async def stream(
         if attempt.read:
             urls = [*calling.urls, pick.endpoint.address]
             error = CallTimeout if end.kind == "timed out" else NoHealthyEndpoint
-            raise error(calling.service, f"broken after {attempt.read} items: {end.reason}", urls)
+            raise error(
+                calling.service, f"interrupted after {attempt.read} items: {end.reason}", urls
+            )
         await caller.check_retry(calling, pick, end)

@@ -1,4 +1,4 @@
-"""Serves flows by name, whichever way a call comes in."""
+"""Serves flows by name: the core that HTTP, gRPC, the mesh, workers and consumers share."""
 
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow

@@ -18,7 +18,7 @@ class BearerTokens:
             token.encode() for token in ([tokens] if isinstance(tokens, str) else tokens)
         ]
         if not all(self._known):
-            raise ConfigError("tokens=: an empty token would let everybody in")
+            raise ConfigError("tokens=: an empty token would admit every client")
 
     def __bool__(self) -> bool:
         return bool(self._known)

@@ -17,7 +17,7 @@ __all__ = ["Answer", "Call", "Code"]
 @wire_named("holon_actors.serving.call.Call")
 @dataclass(kw_only=True)  # not frozen, as one is made for each call, and that takes longer
 class Call:
-    """The request of a caller."""
+    """A request to run a flow."""
 
     flow: str
     version: str | None = None  # None: any
@@ -57,14 +57,14 @@ class Code(enum.StrEnum):
 
     @property
     def has_not_begun(self) -> bool:
-        """True if the flow has not run, so that another server may be asked."""
+        """True if the flow has not run, so the call can be retried on another server."""
         return self in (Code.OVERLOADED, Code.DRAINING)
 
 
 @wire_named("holon_actors.serving.call.Answer")
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The result of a flow, or the error, with the seconds after which to ask again."""
+    """The response to a call: the flow's result or an error. `retry_after` is in seconds."""
 
     code: Code
     value: Any = None

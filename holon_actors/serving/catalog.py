@@ -30,11 +30,11 @@ class ServedFlow:
 
     @property
     def idempotent(self) -> bool:
-        """True if running the flow twice does no harm."""
+        """True if the flow is safe to run twice."""
         return self.flow.meta.idempotent or self.flow.meta.pure
 
     def described(self) -> dict[str, Any]:
-        """Return what callers need to know, as JSON."""
+        """Return the flow's metadata and schemas, as JSON."""
         meta = self.flow.meta
         return {
             "name": self.name,
@@ -67,8 +67,8 @@ class Catalog:
         version: str | None = None,
         tags: Iterable[str] | None = None,
     ) -> ServedFlow:
-        """Serve a flow or function. Without a name it goes by its own. Raises `NameNeeded`, and
-        `ConfigError` if the name and version are taken, or an argument has the wrong type.
+        """Add a flow or function, by default under its own name. Raises `NameNeeded` if it has
+        none, and `ConfigError` if the name and version are taken or an argument has the wrong type.
         """
         made = served if isinstance(served, Flow) else flow(served)
         meta = made.meta
@@ -88,12 +88,12 @@ class Catalog:
         entry = ServedFlow(name, made, facts.version, facts.tags, is_generator(made))
         versions = self._flows.setdefault(name, {})
         if entry.version in versions:
-            raise ConfigError(f"a flow {name!r} with version {entry.version!r} is served already")
+            raise ConfigError(f"a flow {name!r} with version {entry.version!r} is already served")
         versions[entry.version] = entry
         return entry
 
     def remove(self, name: str, version: str | None = None) -> None:
-        """Serve a flow no more: all its versions, or one. Raises `FlowNotServed`."""
+        """Remove one version of a flow, or all of them. Raises `FlowNotServed`."""
         self.find(name, version)
         if version is not None:
             del self._flows[name][version]
@@ -101,7 +101,7 @@ class Catalog:
             del self._flows[name]
 
     def find(self, name: str, version: str | None = None) -> ServedFlow:
-        """Return the flow of a call. Without a version that is the one added last. Raises
+        """Return the flow with this name and version; without a version, the one added last. Raises
         `FlowNotServed`.
         """
         versions = self._flows.get(name)
@@ -113,7 +113,7 @@ class Catalog:
 
     @property
     def names(self) -> list[str]:
-        """The names of all flows, in order."""
+        """The names of all flows, sorted."""
         return sorted(self._flows)
 
     def __iter__(self) -> Iterator[ServedFlow]:

@@ -29,13 +29,13 @@ def listed(versions: Collection[str | None]) -> str:
 
 @wire_named("holon_actors.serving.errors.ServingError")
 class ServingError(HolonError):
-    """Base of the errors of serving."""
+    """Base class for the errors of serving."""
 
 
 @wire_named("holon_actors.serving.errors.FlowNotServed")
 class FlowNotServed(ServingError, LookupError):
-    """No flow of this name and version is served here. `served` has the names that are, `versions`
-    those of this flow.
+    """No flow with this name and version is served here. `served` lists the available names, and
+    `versions` the available versions of this flow.
     """
 
     def __init__(
@@ -46,10 +46,10 @@ class FlowNotServed(ServingError, LookupError):
         versions: Sequence[str | None] = (),
     ) -> None:
         if versions:
-            text = f"flow {flow!r} has no version {version!r} here; there is {listed(versions)}"
+            text = f"flow {flow!r} has no version {version!r} here; available: {listed(versions)}"
         else:
             names = ", ".join(served[:20]) + (", ..." if len(served) > 20 else "")
-            text = f"no flow {flow!r} is served here; there is {names or 'none'}"
+            text = f"no flow {flow!r} is served here; available: {names or 'none'}"
         super().__init__(text)
         self.flow = flow
         self.version = version
@@ -59,17 +59,17 @@ class FlowNotServed(ServingError, LookupError):
 
 @wire_named("holon_actors.serving.errors.NameNeeded")
 class NameNeeded(ServingError, ValueError):
-    """A flow without a name of its own is to be served. Give it one: `flows={"name": flow}`."""
+    """A flow without a name cannot be served. Give it one: `flows={"name": flow}`."""
 
     def __init__(self, flow: object) -> None:
         super().__init__(
-            f'{flow!r} has no name to be called by: use flows={{"name": ...}} or flow(name=...)'
+            f'{flow!r} has no name to serve it under: use flows={{"name": ...}} or flow(name=...)'
         )
 
 
 @wire_named("holon_actors.serving.errors.StreamNeeded")
 class StreamNeeded(ServingError, TypeError):
-    """The flow is a generator, and was called for a result. Read its items with `stream`."""
+    """The flow is a generator, but was called for a single result. Read its items with `stream`."""
 
     def __init__(self, flow: str) -> None:
         super().__init__(f"flow {flow!r} is a generator: use stream({flow!r}, ...) instead of call")
@@ -78,30 +78,30 @@ class StreamNeeded(ServingError, TypeError):
 
 @wire_named("holon_actors.serving.errors.ServerDraining")
 class ServerDraining(ServingError, RuntimeError):
-    """The server takes no new calls, as it is about to end. The call has not begun: another server
-    can take it.
+    """The server is shutting down and accepts no new calls. The call has not started, so another
+    server can take it.
     """
 
     def __init__(self, retry_after: float) -> None:
-        super().__init__("the server is about to end, and has not begun the call")
+        super().__init__("the server is shutting down and has not started the call")
         self.retry_after = retry_after
 
 
 @wire_named("holon_actors.serving.errors.StoreUnavailable")
 class StoreUnavailable(ServingError, ConnectionError):
-    """The store of idempotency keys does not answer. The call has not begun: ask again later."""
+    """The idempotency store does not respond. The call has not started: retry later."""
 
     def __init__(self, retry_after: float) -> None:
-        super().__init__("idempotency keys cannot be looked up just now; the call has not begun")
+        super().__init__("the idempotency store is unavailable; the call has not started")
         self.retry_after = retry_after
 
 
 @wire_named("holon_actors.serving.errors.KeyInUse")
 class KeyInUse(ServingError, RuntimeError):
-    """A call with the same idempotency key is under way. Ask again later for its answer."""
+    """A call with the same idempotency key is in flight. Retry later to get its response."""
 
     def __init__(self, key: str) -> None:
-        super().__init__(f"a call with the idempotency key {key!r} is under way")
+        super().__init__(f"a call with the idempotency key {key!r} is in flight")
         self.key = key
 
 
@@ -116,8 +116,8 @@ class KeyReused(ServingError, ValueError):
 
 @wire_named("holon_actors.serving.errors.OutcomeUnknown")
 class OutcomeUnknown(ServingError, errors.OutcomeUnknown):
-    """The server that ran the flow was lost, or the call was given up. The flow may have run, and
-    is not run again, as that could do harm.
+    """The server that ran the flow was lost, or the call was abandoned. The flow may have run, and
+    is not retried because a second run could do harm.
     """
 
     def __init__(self, flow: str) -> None:

@@ -87,10 +87,10 @@ class HealthServer:
 
     def _answer(self, path: str) -> tuple[int, str, str]:
         if path not in ("/healthz", "/readyz", "/metrics"):
-            return 404, _PLAIN, "there is /healthz, /readyz and /metrics\n"
+            return 404, _PLAIN, "not found; available: /healthz, /readyz and /metrics\n"
         found = self._on_loop(self._metrics if path == "/metrics" else self._ready)
         if found is None:
-            return 503, _PLAIN, f"the event loop has not turned for {TURN_S:g} s\n"
+            return 503, _PLAIN, f"the event loop has been blocked for {TURN_S:g} s\n"
         if path == "/metrics":
             return 200, _METRICS, str(found)
         if path == "/readyz" and not found:

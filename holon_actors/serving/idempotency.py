@@ -20,10 +20,10 @@ __all__ = ["IdempotencyStore", "MemoryStore", "Record"]
 @wire_named("holon_actors.serving.idempotency.Record")
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The record of a key.
+    """The record of an idempotency key.
 
-    `fingerprint` is a digest of the flow and its input. `answer` is the encoded answer of the first
-    call. State "lost" means that the server of the call has died.
+    `fingerprint` is a digest of the flow and its input. `answer` is the encoded response to the
+    first call. The state "lost" means that the server that ran the call has died.
     """
 
     fingerprint: str
@@ -32,33 +32,34 @@ class Record:
 
 
 class IdempotencyStore(Protocol):
-    """Keeps records of keys. Every method is one atomic step, seen by all servers that share the
-    store. Times are in seconds.
+    """Stores the records of idempotency keys. Every method is atomic, and its effect is visible to
+    all servers that share the store. Times are in seconds.
     """
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
-        """Take a key for `hold` seconds and return None, or return its record if it has one.
-        With `again`, a lost call is taken over.
+        """Claim a key for `hold` seconds and return None, or return the key's existing record. With
+        `again`, the key of a lost call is taken over.
         """
         ...
 
     async def renew(self, key: str, hold: float) -> None:
-        """Hold a key that this server has taken for `hold` more seconds."""
+        """Hold a key that this server has claimed for `hold` more seconds."""
         ...
 
     async def finish(self, key: str, answer: bytes, keep: float) -> None:
-        """Store the answer, for `keep` seconds."""
+        """Store the response for `keep` seconds."""
         ...
 
     async def forget(self, key: str) -> None:
-        """Free a key, as its call has not run."""
+        """Release a key whose call has not run."""
         ...
 
 
 class MemoryStore:
-    """Keeps the records of one process. They do not survive it.
+    """An idempotency store in the memory of one process. Its records are lost when the process
+    exits.
 
-    At most `max_size` records and `max_bytes` of answers: the oldest go first.
+    It holds at most `max_size` records and `max_bytes` of responses, and evicts the oldest first.
     """
 
     def __init__(

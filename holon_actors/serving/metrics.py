@@ -14,12 +14,12 @@ __all__ = ["METRICS", "metrics_text", "read_flows"]
 CALLS = Metric(
     "holon_flow_calls_total",
     "counter",
-    "Calls that have ended, by what became of them.",
+    "Finished calls, by outcome.",
     ("flow", "code"),
 )
-UNDER_WAY = Metric("holon_flow_calls_under_way", "gauge", "Calls that have not ended.", ("flow",))
+UNDER_WAY = Metric("holon_flow_calls_under_way", "gauge", "Calls in flight.", ("flow",))
 SECONDS = Metric(
-    "holon_flow_seconds", "histogram", "The time from a call to its answer.", ("flow",)
+    "holon_flow_seconds", "histogram", "The time from a call until its response.", ("flow",)
 )
 
 METRICS = (CALLS, UNDER_WAY, SECONDS)

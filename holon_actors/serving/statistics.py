@@ -21,7 +21,7 @@ BOUNDS_S = tuple(base * 10.0**power for power in range(-4, 2) for base in (1.0, 
 @wire_named("holon_actors.serving.statistics.FlowStatistics")
 @dataclass(slots=True)
 class FlowStatistics:
-    """Counts of one flow. They never decrease."""
+    """The call statistics of one flow. Counts of finished calls never decrease."""
 
     calls: Counter[Code] = field(default_factory=Counter)  # by what became of them
     latencies: list[int] = field(default_factory=lambda: [0] * (len(BOUNDS_S) + 1))
@@ -40,14 +40,14 @@ class FlowStatistics:
         return found
 
     def count(self, code: Code, seconds: float) -> None:
-        """Count a call that has ended."""
+        """Count a finished call."""
         self.calls[code] += 1
         self.latencies[bisect_left(BOUNDS_S, seconds)] += 1
         self.seconds += seconds
 
     def percentile(self, percent: float) -> float:
-        """Return the seconds within which so many of the calls ended: the bound of their class, or
-        0.0 without calls.
+        """Return a latency percentile in seconds, as the upper bound of its histogram bucket, or
+        0.0 if there were no calls.
         """
         total = sum(self.latencies)
         for number, reached in enumerate(accumulate(self.latencies)):

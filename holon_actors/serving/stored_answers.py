@@ -130,7 +130,7 @@ class StoredAnswers:
             if await taking is None:
                 await self._write(key, frees=True)
         except Exception as error:  # noqa: BLE001  # whatever a store raises
-            _logger.warning("an idempotency key may stay taken until its hold ends: %r", error)
+            _logger.warning("an idempotency key may stay locked until its hold expires: %r", error)
 
     @asynccontextmanager
     async def _held(self, key: str) -> AsyncIterator[None]:
@@ -179,7 +179,7 @@ class StoredAnswers:
                 else:
                     await self._store.renew(key, 0.0)
         except Exception as error:  # noqa: BLE001  # the flow has run: its caller gets the answer
-            _logger.warning("the answer of an idempotency key could not be stored: %r", error)
+            _logger.warning("the response for an idempotency key could not be stored: %r", error)
 
     def _fingerprint(self, call: Call, served: ServedFlow) -> str:
         data = self._encoding.dumps([served.name, served.version, call.json or call.input])

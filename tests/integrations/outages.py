@@ -19,7 +19,7 @@ from tests.support.waiting import until
 __all__ = ["OUTAGE_S", "hang_first_session", "silent_s", "wait_out_outage"]
 
 OUTAGE_S = 75.0 if SOAK > 1 else 2.0  # the long one has a look for progress after a full minute
-_PROBE_FAILED = "a new connection to the broker fails"
+_PROBE_FAILED = "a new connection to the broker"
 
 
 def silent_s(consumer: Consumer) -> float:

@@ -40,7 +40,7 @@ class Calls:
             monkeypatch.setattr(ScriptedSource, name, call)
 
 
-async def test_rule_31_a_consumer_without_progress_is_noticed_and_begins_anew(
+async def test_a_consumer_without_progress_is_noticed_and_begins_anew(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(liveness, "LOOK_S", 0.01)
@@ -55,7 +55,7 @@ async def test_rule_31_a_consumer_without_progress_is_noticed_and_begins_anew(
     assert "no progress for 0.05 s" in caplog.text
 
 
-async def test_rule_31_a_consumer_that_was_stuck_begins_anew_once_and_goes_on(
+async def test_a_consumer_that_was_stuck_begins_anew_once_and_goes_on(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     restart_after(0.001, monkeypatch)

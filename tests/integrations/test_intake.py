@@ -57,7 +57,7 @@ def test_a_source_that_is_known_has_room_before_its_first_message() -> None:
     assert len(begun(intake)) == 1
 
 
-def test_rule_37_a_message_that_may_have_ended_a_process_runs_alone() -> None:
+def test_a_message_that_may_have_ended_a_process_runs_alone() -> None:
     intake = Intake(4)
     intake.add(messages("p", "", ""))
     intake.add(messages("p", "", attempts=3))

@@ -82,7 +82,7 @@ async def test_a_call_with_a_key_runs_once_whatever_its_types(serving: Any) -> N
 @pytest.mark.parametrize(
     "result",
     [{"a\udcff": ["name\ud800", 1.5]}, json.loads("[" * 100 + "]" * 100)],
-    ids=["half a surrogate pair", "deep"],
+    ids=["surrogate", "deep"],
 )
 async def test_a_result_that_only_json_can_hold_is_kept_too(result: Any) -> None:
     @flow

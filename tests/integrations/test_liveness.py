@@ -55,7 +55,7 @@ class Client:
 @pytest.mark.parametrize("probes_hang", [False, True], ids=["refused", "frozen"])
 @pytest.mark.parametrize("away_s", [30.0, STUCK_S - 1.0, STUCK_S + 1.0, 600.0])
 @pytest.mark.parametrize("fault", FAULTS)
-def test_rule_31_no_outage_ends_a_session_even_if_its_client_is_slow_to_reconnect(
+def test_no_outage_ends_a_session_even_if_its_client_is_slow_to_reconnect(
     fault: str, away_s: float, probes_hang: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = Client(monkeypatch, probes_hang=probes_hang)
@@ -75,7 +75,7 @@ def test_rule_31_no_outage_ends_a_session_even_if_its_client_is_slow_to_reconnec
 
 @pytest.mark.parametrize("away_s", [0.0, 600.0])
 @pytest.mark.parametrize("fault", FAULTS)
-def test_rule_31_a_client_that_stays_faulty_is_replaced_once_its_broker_has_answered_for_a_minute(
+def test_a_client_that_stays_faulty_is_replaced_once_its_broker_has_answered_for_a_minute(
     fault: str, away_s: float, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     client = Client(monkeypatch)

@@ -22,7 +22,7 @@ async def same(x: int) -> int:
 
 
 @pytest.mark.parametrize("sessions", [1, 2])
-def test_rule_31_an_outage_shows_as_silence_and_is_no_reason_to_begin_anew(
+def test_an_outage_shows_as_silence_and_is_no_reason_to_begin_anew(
     sessions: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With two sessions, the first one fails in the outage for another reason."""

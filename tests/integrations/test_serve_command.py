@@ -172,9 +172,7 @@ async def test_callers_need_one_of_the_tokens_over_both_protocols(tmp_path: Path
                     if is_known:
                         assert await client.call("add", 1) == 2
                         continue
-                    with pytest.raises(
-                        (HttpCallError, GrpcCallError), match="a bearer token is needed"
-                    ):
+                    with pytest.raises((HttpCallError, GrpcCallError), match="bearer token"):
                         await client.call("add", 1)
 
 

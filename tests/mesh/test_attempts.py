@@ -25,7 +25,7 @@ COUNTS_AS = {
 
 
 @pytest.mark.parametrize("code", Code)
-def test_rule_19_time_outs_and_losses_count_against_a_node_and_wrong_input_does_not(
+def test_time_outs_and_losses_count_against_a_node_and_wrong_input_does_not(
     code: Code,
 ) -> None:
     assert outcome_of(code.value, None).outcome is COUNTS_AS[code]

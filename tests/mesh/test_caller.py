@@ -30,7 +30,7 @@ def test_a_call_without_an_answer_ends_with_its_deadline_and_names_the_node() ->
 
 
 @pytest.mark.parametrize(("own_s", "sent_s"), [(None, 5.0), (2.0, 2.0), (60.0, 5.0)])
-def test_rule_8_the_time_left_travels_and_is_never_more_than_that_of_the_caller(
+def test_the_time_left_travels_and_is_never_more_than_that_of_the_caller(
     own_s: float | None, sent_s: float
 ) -> None:
     async def scenario(_: Simulation, router: Router) -> None:
@@ -65,7 +65,7 @@ def test_a_call_whose_key_is_under_way_waits_for_the_answer() -> None:
     run({"a": answer}, scenario)
 
 
-def test_rule_22_a_call_that_is_cancelled_burdens_its_node_no_more() -> None:
+def test_a_call_that_is_cancelled_burdens_its_node_no_more() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         calling = asyncio.get_running_loop().create_task(router.call("work"))
         await asyncio.sleep(1.0)

@@ -160,7 +160,7 @@ async def test_a_flow_may_be_called_with_the_name_of_its_service(node: NodeProce
     assert await call(node, "sample_flows/double", "--input", "21") == (0, "42\n", "")
     code, _, errors = await call(node, "other/double", "--input", "21")
     assert code == 3
-    assert "service 'other/double': no flow 'other/double' is served here; there is" in errors
+    assert "service 'other/double': no flow 'other/double' is served here; available:" in errors
 
 
 @pytest.mark.parametrize(

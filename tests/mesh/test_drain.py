@@ -67,7 +67,7 @@ async def code_of(node: ActorRef[Any], seconds: float) -> str:
     return answered.code
 
 
-def test_rule_32_a_node_that_ends_tells_others_then_waits_then_refuses_then_cancels() -> None:
+def test_a_node_that_ends_tells_others_then_waits_then_refuses_then_cancels() -> None:
     listed = Listed()
 
     async def scenario(_: Simulation, node: MeshNode, router: Router, old: ActorRef[Any]) -> None:
@@ -81,7 +81,7 @@ def test_rule_32_a_node_that_ends_tells_others_then_waits_then_refuses_then_canc
         assert not router.describe()
         assert listed.withdrawn
         assert (await old.ask(CheckHealth(), timeout=1.0)).code == Code.DRAINING
-        with pytest.raises(NoHealthyEndpoint, match=r"take no more calls; tried sim://n1"):
+        with pytest.raises(NoHealthyEndpoint, match=r"draining; tried sim://n1"):
             await router.call("wait", 0.0, timeout=0.1)
         # Those whose news is old still get an answer.
         assert await code_of(old, 0.0) == Code.OK

@@ -33,7 +33,7 @@ async def ignore(began: str) -> None:
 """
 
 
-async def test_rule_32_the_first_signal_ends_readiness_and_the_second_skips_the_drain() -> None:
+async def test_the_first_signal_ends_readiness_and_the_second_skips_the_drain() -> None:
     node = await start_node(health=0, drain_delay="1h")
     assert await asyncio.to_thread(get, f"{node.health}/readyz") == (200, "ok\n")
     node.signal(signal.SIGTERM)
@@ -47,9 +47,7 @@ async def test_rule_32_the_first_signal_ends_readiness_and_the_second_skips_the_
 
 
 @pytest.mark.parametrize("name", ["wait", "ignore"])
-async def test_rule_32_calls_that_do_not_end_are_cancelled_and_counted(
-    tmp_path: Path, name: str
-) -> None:
+async def test_calls_that_do_not_end_are_cancelled_and_counted(tmp_path: Path, name: str) -> None:
     flows, began = tmp_path / "waiting.py", tmp_path / "began"
     flows.write_text(WAITING)
     node = await start_node(flows=flows, drain_timeout="100ms", log_format="json")

@@ -41,7 +41,7 @@ async def test_a_flow_is_called_by_its_name() -> None:
 
 async def test_a_flow_that_is_registered_later_is_known_soon() -> None:
     async with MeshNode("calculator", port=0) as node, router_to(node) as router:
-        with pytest.raises(ServiceNotFound, match="service 'add': none of 1 nodes has it"):
+        with pytest.raises(ServiceNotFound, match="service 'add': none of 1 nodes"):
             await router.call("add", [1, 2])
         await node.register("add", add)
         async with asyncio.timeout(10):

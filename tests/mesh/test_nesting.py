@@ -50,7 +50,7 @@ async def start(sim: Simulation, name: str, served: Any) -> MeshNode:
     return node
 
 
-def test_rule_8_the_deadline_of_the_first_caller_holds_for_all_calls_that_follow() -> None:
+def test_the_deadline_of_the_first_caller_holds_for_all_calls_that_follow() -> None:
     async def main(sim: Simulation) -> None:
         await start(sim, "other", [left])
         first = await start(sim, "one", [slow_relay])
@@ -76,7 +76,7 @@ def here() -> list[Any]:
     return [trace.trace_id, trace.span_id, trace.state, dict(current_context())]
 
 
-def test_rule_42_trace_and_context_go_along_on_every_hop() -> None:
+def test_trace_and_context_go_along_on_every_hop() -> None:
     async def main(sim: Simulation) -> None:
         await start(sim, "other", [surroundings])
         await start(sim, "one", [relay])
@@ -92,7 +92,7 @@ def test_rule_42_trace_and_context_go_along_on_every_hop() -> None:
     Simulation(1).run(main)
 
 
-def test_rule_42_they_go_along_with_a_call_that_a_node_passes_on() -> None:
+def test_trace_and_context_go_along_with_a_call_that_a_node_passes_on() -> None:
     async def main(sim: Simulation) -> None:
         await start(sim, "other", [surroundings])
         first = await start(sim, "one", [ping])
@@ -105,7 +105,7 @@ def test_rule_42_they_go_along_with_a_call_that_a_node_passes_on() -> None:
     Simulation(1).run(main)
 
 
-def test_rule_14_services_that_call_each_other_complete_with_one_slot_each() -> None:
+def test_services_that_call_each_other_complete_with_one_slot_each() -> None:
     async def main(sim: Simulation) -> None:
         first = await start(sim, "one", [ping])
         await start(sim, "other", [pong])

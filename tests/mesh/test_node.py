@@ -144,6 +144,6 @@ async def test_a_node_that_passes_a_call_on_in_vain_names_its_own_flows_too() ->
         unknown = await node.route(Call(flow="order", version="2"))
         assert unknown.code is Code.NOT_FOUND
         assert str(unknown.error) == (
-            "service 'order': flow 'order' has no version '2' here; there is '1'; elsewhere,"
-            " none of 1 nodes has it; there is price"
+            "service 'order': flow 'order' has no version '2' here; available: '1'; elsewhere,"
+            " none of 1 nodes serves it; available: price"
         )

@@ -46,7 +46,7 @@ async def twice(number: int) -> int:
     return 2 * number
 
 
-async def test_rule_29_a_node_with_another_weight_keeps_its_link() -> None:
+async def test_a_node_with_another_weight_keeps_its_link() -> None:
     async with MeshNode("calculator", port=0, flows=[double]) as node:
         address = NodeAddress(node.endpoint)
         discovery = Told(address)
@@ -60,7 +60,7 @@ async def test_rule_29_a_node_with_another_weight_keeps_its_link() -> None:
             assert await router.call("double", 2) == 4
 
 
-async def test_rule_29_calls_at_a_node_that_is_removed_finish() -> None:
+async def test_calls_at_a_node_that_is_removed_finish() -> None:
     began, gate = asyncio.Event(), asyncio.Event()
 
     @flow
@@ -83,7 +83,7 @@ async def test_rule_29_calls_at_a_node_that_is_removed_finish() -> None:
             assert await calling == "done"
 
 
-def test_rule_29_a_registry_that_loses_its_data_takes_no_service_away() -> None:
+def test_a_registry_that_loses_its_data_takes_no_service_away() -> None:
     names = [f"n{number}" for number in range(5)]
     addresses = [NodeAddress(f"sim://{name}") for name in names]
 
@@ -179,7 +179,7 @@ async def test_a_call_waits_for_the_first_answer_of_a_discovery() -> None:
         router = Router(discovery=discovery)
         starting = asyncio.ensure_future(router.start())
         await until(lambda: router._caller.actor is not None)
-        with pytest.raises(NoHealthyEndpoint, match="discovery has not answered yet"):
+        with pytest.raises(NoHealthyEndpoint, match="discovery has not responded"):
             await router.call("double", 1, timeout=0.01)
         calling = asyncio.ensure_future(router.call("double", 1))
         discovery.changes.put_nowait(Change((NodeAddress(node.endpoint),)))

@@ -169,7 +169,7 @@ async def test_a_router_without_await(node: MeshNode) -> None:
 
 
 async def test_what_cannot_travel_is_named_with_service_and_node(node: MeshNode) -> None:
-    where = f"service '{{}}', at {node.endpoint}: the {{}} cannot travel"
+    where = f"service '{{}}', at {node.endpoint}: the {{}} cannot be serialized"
     async with router_to(node) as router:
         with pytest.raises(CodecError, match=where.format("echo", "input")):
             await router.call("echo", object())
@@ -177,7 +177,7 @@ async def test_what_cannot_travel_is_named_with_service_and_node(node: MeshNode)
             await router.call("echo", "x" * 20_000_000)  # over the limit
         with pytest.raises(CodecError, match=where.format("odd", "result")):
             await router.call("odd")
-        with pytest.raises(CodecError, match=r"builtins\.object cannot travel"):
+        with pytest.raises(CodecError, match=r"builtins\.object cannot be serialized"):
             await router.call("odd", idempotency_key="k")
         assert await router.call("echo", "still there") == "still there"
 
@@ -186,7 +186,9 @@ async def test_an_item_that_cannot_travel_ends_its_stream(node: MeshNode) -> Non
     async with router_to(node) as router:
         items = router.stream("odd_items")
         assert await anext(items) == 1
-        with pytest.raises(CodecError, match=r"service 'odd_items', .*: item 1 cannot travel"):
+        with pytest.raises(
+            CodecError, match=r"service 'odd_items', .*: item 1 cannot be serialized"
+        ):
             await anext(items)
 
 
@@ -203,7 +205,7 @@ async def test_arguments_that_make_no_sense_are_named(node: MeshNode) -> None:
             await router.call("echo", version=2)  # type: ignore[arg-type]
         with pytest.raises(ConfigError, match="service=None"):
             await router.call(None)  # type: ignore[arg-type]
-        with pytest.raises(ServiceNotFound, match=r"no version '2'; there is one without a ver"):
+        with pytest.raises(ServiceNotFound, match=r"no version '2'.*without a version"):
             await router.call("echo", version="2")
-    with pytest.raises(ConfigError, match="a discovery, such as StaticDiscovery"):
+    with pytest.raises(ConfigError, match="StaticDiscovery"):
         Router(discovery=[node.endpoint])  # type: ignore[arg-type]

@@ -19,7 +19,7 @@ async def slowly(_: Any) -> AsyncIterator[int]:
     yield 2
 
 
-def test_rule_23_a_stream_is_as_fast_as_its_first_item() -> None:
+def test_a_stream_is_as_fast_as_its_first_item() -> None:
     async def scenario(sim: Simulation) -> None:
         await serve(sim, "node", {"slowly": slowly})
         discovery = StaticDiscovery(["sim://node"])

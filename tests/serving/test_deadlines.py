@@ -43,7 +43,7 @@ async def server() -> AsyncIterator[FlowServer]:
         yield FlowServer(flows, engine, clock=clock, rng=random.Random(1))
 
 
-async def test_rule_9_work_whose_time_is_over_is_dropped_without_running(
+async def test_work_whose_time_is_over_is_dropped_without_running(
     server: FlowServer,
 ) -> None:
     holding = asyncio.ensure_future(server.answer(Call(flow="hold")))
@@ -56,14 +56,14 @@ async def test_rule_9_work_whose_time_is_over_is_dropped_without_running(
     assert ran == {"hold": 1}
 
 
-async def test_rule_9_a_caller_whose_clock_is_wrong_still_gets_answers(server: FlowServer) -> None:
+async def test_a_caller_whose_clock_is_wrong_still_gets_answers(server: FlowServer) -> None:
     codes = [
         (await server.answer(Call(flow="echo", input="late", timeout=-5.0))).code for _ in range(30)
     ]
     assert codes == [Code.TIMED_OUT] * 10 + [Code.OK] * 20
 
 
-def test_rule_9_a_fifth_of_all_calls_is_dropped_at_most() -> None:
+def test_at_most_a_fifth_of_all_calls_is_dropped_as_expired() -> None:
     limit = DropLimit()
     assert limit.may_drop(5_000, 0.0)
     assert sum(limit.may_drop(6_000, 1.0) for _ in range(1_000)) == 199
@@ -72,7 +72,7 @@ def test_rule_9_a_fifth_of_all_calls_is_dropped_at_most() -> None:
 
 
 @pytest.mark.parametrize("isolation", ["inline", "thread", "process"])
-async def test_rule_10_a_flow_inherits_the_deadline_wherever_it_runs(
+async def test_a_flow_inherits_the_deadline_wherever_it_runs(
     server: FlowServer, isolation: Isolation
 ) -> None:
     server.catalog.add(isolation, time_left.with_meta(isolation=isolation))

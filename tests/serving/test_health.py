@@ -36,7 +36,7 @@ async def server() -> AsyncIterator[Server]:
     started.health.close()
 
 
-async def test_rule_31_a_server_that_drains_is_alive_and_not_ready(server: Server) -> None:
+async def test_a_server_that_drains_is_alive_and_not_ready(server: Server) -> None:
     assert await server.get("/readyz") == (200, "ok\n")
     server.ready = False
     assert await server.get("/readyz") == (503, "draining\n")
@@ -44,14 +44,14 @@ async def test_rule_31_a_server_that_drains_is_alive_and_not_ready(server: Serve
     assert await server.get("/metrics?name=x") == (200, "counts 1\n")
 
 
-async def test_rule_31_a_server_whose_event_loop_is_blocked_is_not_alive(
+async def test_a_server_whose_event_loop_is_blocked_is_not_alive(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(health, "TURN_S", 0.05)
     with ThreadPoolExecutor() as threads:
         asking = threads.submit(get, f"{server.health.url}/healthz")
         status, text = asking.result()  # blocks the loop until the answer has come
-    assert (status, text) == (503, "the event loop has not turned for 0.05 s\n")
+    assert (status, text) == (503, "the event loop has been blocked for 0.05 s\n")
     assert await server.get("/healthz") == (200, "ok\n")
 
 

@@ -118,7 +118,7 @@ def test_versions_match_exactly_and_none_takes_the_last() -> None:
     catalog.add("add", add, version="2")
     assert catalog.find("add", "1").version == "1"
     assert catalog.find("add").version == "2"
-    with pytest.raises(FlowNotServed, match=r"'add' has no version '3' here; there is '1', '2'"):
+    with pytest.raises(FlowNotServed, match=r"'add' has no version '3' here.* '1', '2'"):
         catalog.find("add", "3")
     with pytest.raises(ConfigError, match="served already"):
         catalog.add("add", add, version="2")

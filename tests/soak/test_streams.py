@@ -94,7 +94,7 @@ async def patiently(ask: Done) -> int:
 
 
 @pytest.mark.parametrize("guarantee", ["at-least-once", "exactly-once"])
-async def test_rule_36_no_record_of_kafka_is_lost(guarantee: str, tmp_path: Path) -> None:
+async def test_no_record_of_kafka_is_lost(guarantee: str, tmp_path: Path) -> None:
     try:
         broker = KafkaBroker(tmp_path)
     except ServiceMissing as error:

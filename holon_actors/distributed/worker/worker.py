@@ -34,16 +34,18 @@ _TIMEOUT_S = 86_400.0  # of a batch without a time limit
 
 
 class Worker(FlowHost):
-    """Runs flows for coordinators, from the begin of `async with Worker(...)` to its end.
+    """Runs flows for coordinators, within `async with Worker(...)`.
 
-    - `flows`: what it may run, by name or as a list. Nothing else runs here.
-    - `bind`: where coordinators reach it. Or `join`: the addresses of coordinators that it dials.
-    - `max_concurrency`: the number of tasks at a time; by default that of `engine`, or else the
+    - `flows`: the flows that the worker may run, as a mapping from names or as a list. It runs
+      nothing else.
+    - `bind`: the address at which coordinators reach the worker. Or `join`: the addresses of
+      coordinators that the worker connects to.
+    - `max_concurrency`: the number of concurrent tasks; by default that of `engine`, or else the
       number of cores.
-    - `engine`: runs the flows; by default one of the worker's own.
-    - `name`: tells workers apart in errors and reports; by default host and process.
+    - `engine`: runs the flows. By default the worker creates one.
+    - `name`: identifies the worker in errors and reports; by default host and process.
     - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
-    - `system`: an actor system to use, instead of one of the worker's own.
+    - `system`: an actor system to use. By default the worker creates one.
     """
 
     def __init__(
@@ -62,7 +64,9 @@ class Worker(FlowHost):
         system: ActorSystem | None = None,
     ) -> None:
         if bind is None and not join and system is None:
-            raise ConfigError("Worker(...): bind= for coordinators to dial, or join= to dial them")
+            raise ConfigError(
+                "Worker(...): pass bind= to listen for coordinators, or join= to connect to them"
+            )
         slots = max_concurrency or _slots_of(engine)
         self.name = name or f"{socket.gethostname()}-{os.getpid()}"
         self._catalog = Catalog(flows)
@@ -82,11 +86,11 @@ class Worker(FlowHost):
 
     @property
     def endpoint(self) -> str | None:
-        """Where coordinators reach the worker, or None if it dials them."""
+        """The address at which coordinators reach the worker, or None if it connects to them."""
         return None if self.system.endpoint is None else endpoint_url(self.system.endpoint)
 
     async def start(self) -> None:
-        """Take tasks from now on. Raises `EndpointInUse` if `bind` is taken."""
+        """Start accepting tasks. Raises `EndpointInUse` if `bind` is taken."""
         try:
             await self._start()
         except BaseException:
@@ -119,7 +123,7 @@ class Worker(FlowHost):
         self._tell(Leave())
 
     async def stop(self) -> None:
-        """Drain, and end."""
+        """Drain, and stop the worker."""
         try:
             await self.drain()
             if self._actor is not None:

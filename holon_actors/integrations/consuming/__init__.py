@@ -1,5 +1,5 @@
-"""Runs flows on messages of a broker: what consumers of Kafka and Redis have in common.
+"""Runs flows on the messages of a broker: the code that the Kafka and Redis consumers share.
 
-A `Consumer` has a `Session` while it runs. That reads messages from a `Source`, of which each
-broker has its own, runs the flow on them, and lets the source settle what is done.
+A running `Consumer` has a `Session`. The session reads messages from a broker-specific `Source`,
+runs the flow on them, and has the source acknowledge the processed ones.
 """

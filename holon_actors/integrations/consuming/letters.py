@@ -14,17 +14,17 @@ __all__ = ["DeadLetter", "DeadLetters", "LetterNotFound", "NotTheOldest", "chose
 
 @wire_named("holon_actors.integrations.consuming.letters.LetterNotFound")
 class LetterNotFound(HolonError, LookupError):
-    """There is no dead letter with this id, of this source and group."""
+    """This source and group have no dead letter with this id."""
 
 
 @wire_named("holon_actors.integrations.consuming.letters.NotTheOldest")
 class NotTheOldest(HolonError, ValueError):
-    """A topic of Kafka can only be cut off at its begin, and there are older letters."""
+    """Kafka can only delete the oldest records of a topic, and older dead letters exist."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadLetter:
-    """A message with the reason why it is here."""
+    """A dead-lettered message, with the reason."""
 
     id: str
     time: float  # when it became a dead letter, in seconds since 1970
@@ -41,16 +41,16 @@ class DeadLetter:
 
 
 class DeadLetters(Protocol):
-    """The letters of one source and one group. Used in `async with`."""
+    """The dead letters of one source and one group. Use it in `async with`."""
 
     async def read(self, limit: int | None = None) -> Sequence[DeadLetter]:
-        """Return the letters, the oldest first."""
+        """Return the dead letters, oldest first."""
 
     async def replay(self, letters: Sequence[DeadLetter]) -> None:
-        """Give letters back to the group that failed on them, and to no other."""
+        """Redeliver dead letters to the group that failed on them, and to no other group."""
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
-        """Delete letters."""
+        """Delete dead letters."""
 
     async def __aenter__(self) -> Self: ...
 
@@ -62,5 +62,5 @@ def chosen(letters: Sequence[DeadLetter], ids: Sequence[str]) -> list[DeadLetter
     known = {letter.id: letter for letter in letters}
     for each in ids:
         if each not in known:
-            raise LetterNotFound(f"no dead letter {each!r} of this group is there")
+            raise LetterNotFound(f"dead letter {each!r} was not found for this group")
     return [known[each] for each in dict.fromkeys(ids)]

@@ -74,6 +74,6 @@ async def _answers(source: Source) -> bool:
         async with asyncio.timeout(PROBE_S):
             await source.probe()
     except Exception as error:  # noqa: BLE001  # whatever it is, a new session would meet it too
-        _logger.warning("%s: a new connection to the broker fails, too: %r", source.name, error)
+        _logger.warning("%s: a new connection to the broker also failed: %r", source.name, error)
         return False
     return True

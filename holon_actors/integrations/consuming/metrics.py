@@ -13,17 +13,15 @@ SOURCE = ("source",)
 MESSAGES = Metric(
     "holon_consumer_messages_total",
     "counter",
-    "Messages that are done or dead letters, and attempts that have failed.",
+    "Messages that were processed or dead-lettered, and failed attempts.",
     ("source", "outcome"),
 )
-UNDER_WAY = Metric(
-    "holon_consumer_messages_under_way", "gauge", "Messages that a flow runs on.", SOURCE
-)
-LAG = Metric("holon_consumer_lag", "gauge", "Messages that nobody has begun.", SOURCE)
+UNDER_WAY = Metric("holon_consumer_messages_under_way", "gauge", "Messages in flight.", SOURCE)
+LAG = Metric("holon_consumer_lag", "gauge", "Messages that no consumer has started.", SOURCE)
 SILENT = Metric(
     "holon_consumer_silent_seconds",
     "gauge",
-    "The time since the broker has last answered.",
+    "The time since the broker last responded.",
     SOURCE,
     largest=True,
 )

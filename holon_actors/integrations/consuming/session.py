@@ -118,7 +118,9 @@ class Session:
             async with asyncio.timeout(seconds):
                 await awaitable
         except Exception as error:  # noqa: BLE001  # what was not told comes again
-            _logger.warning("%s: the broker was not told what is done: %r", self.source.name, error)
+            _logger.warning(
+                "%s: processed messages were not acknowledged: %r", self.source.name, error
+            )
 
     @property
     def is_starved(self) -> bool:

@@ -68,7 +68,7 @@ class ConsumerSettings:
         check_seconds("timeout", timeout)
         level_of(priority)
         if format not in _FORMATS:
-            raise ConfigError(f"format={format!r}: json, msgpack or bytes")
+            raise ConfigError(f"format={format!r}: must be json, msgpack or bytes")
         made: Flow[Any, Any] = flow if isinstance(flow, Flow) else make_flow(flow)
         return cls(
             flow=made,
@@ -124,7 +124,7 @@ class ConsumerSettings:
             for name, text in message.headers.items():
                 size += OVERHEAD + len(name.encode()) + len(text.encode())
             if size > self.message_max:
-                raise ContentError(f"{len(result):,} bytes are more than a message may have")
+                raise ContentError(f"{len(result):,} bytes exceed the maximum message size")
         return result
 
 
@@ -132,7 +132,7 @@ def warn_of_own_letters(letters: str | None, source: str) -> None:
     """Warn if dead letters go to the end of their own source. That only suits errors that pass."""
     if letters == source:
         _logger.warning(
-            "dlq=%r is the source itself: a poison message returns without end", letters
+            "dlq=%r is the source itself: a poison message is redelivered forever", letters
         )
 
 

@@ -20,7 +20,9 @@ _logger = logging.getLogger("holon_actors")
 
 def log_away(source: Source, error: Exception) -> None:
     """Log that a broker cannot be reached."""
-    _logger.warning("%s: the broker is away: %s", source.name, str(error) or type(error).__name__)
+    _logger.warning(
+        "%s: the broker is unreachable: %s", source.name, str(error) or type(error).__name__
+    )
 
 
 def away_s(rng: UniformSource) -> float:

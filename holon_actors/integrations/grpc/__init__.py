@@ -1,4 +1,4 @@
-"""Flows over gRPC."""
+"""Serve and call flows over gRPC."""
 
 from holon_actors.integrations.grpc.client import GrpcClient
 from holon_actors.integrations.grpc.errors import (

@@ -27,10 +27,9 @@ TIMEOUT_S = 30.0
 class GrpcClient(ClosedByBlock):
     """Calls the flows of a `GrpcServer` at an address such as "127.0.0.1:3001".
 
-    `credentials` are those of `grpc.ssl_channel_credentials`. `metadata` goes with each
-    call, such as `{"authorization": "Bearer TOKEN"}`. Use it as `async with
-    GrpcClient(address) as client:`, or call `close` in the end. Raises `MissingExtra` without
-    grpcio.
+    `credentials` come from `grpc.ssl_channel_credentials`. `metadata` is sent with each call, for
+    example `{"authorization": "Bearer TOKEN"}`. Use the client in `async with`, or call `close`
+    when you are done. Raises `MissingExtra` without grpcio.
     """
 
     def __init__(
@@ -54,7 +53,7 @@ class GrpcClient(ClosedByBlock):
                 await self._service.learn()
         if flow not in self._service.methods:
             there = ", ".join(sorted(self._service.methods)) or "none"
-            text = f"no flow {flow!r} is served here; there is {there}"
+            text = f"no flow {flow!r} is served here; available: {there}"
             raise GrpcCallError(text, Code.NOT_FOUND)
         return self._service.methods[flow]
 
@@ -66,7 +65,7 @@ class GrpcClient(ClosedByBlock):
         timeout: float = TIMEOUT_S,
         idempotency_key: str | None = None,
     ) -> Any:
-        """Return the result of a flow. Raises `GrpcCallError`, and of its kinds `GrpcCallTimeout`
+        """Return the result of a flow. Raises `GrpcCallError`, or its subclasses `GrpcCallTimeout`
         and `GrpcServerUnreachable`.
         """
         ends = asyncio.get_running_loop().time() + timeout
@@ -84,7 +83,7 @@ class GrpcClient(ClosedByBlock):
     async def stream(
         self, flow: str, data: Any = None, *, timeout: float = TIMEOUT_S
     ) -> AsyncGenerator[Any, None]:
-        """Yield the items of a flow that is a generator. Raises the errors of `call`."""
+        """Yield the items of a generator flow. Raises the same errors as `call`."""
         ends = asyncio.get_running_loop().time() + timeout
         with self._service.errors_of(flow):
             method = await self._learned_in_time(flow, timeout)
@@ -102,14 +101,14 @@ class GrpcClient(ClosedByBlock):
             async with asyncio.timeout(timeout):
                 return await self._method(flow)
         except TimeoutError:
-            text = f"{flow}: no answer within {timeout:g} s"
+            text = f"{flow}: no response within {timeout:g} s"
             raise GrpcCallTimeout(text, Code.TIMED_OUT) from None
 
     def _metadata(self, key: str | None) -> list[tuple[str, str]]:
         metadata = [*self._service.metadata]
         if key is not None:
             if not (key.isascii() and key.isprintable()):  # metadata has room for nothing else
-                text = f"an idempotency-key has printable characters of ASCII, got {key!r}"
+                text = f"an idempotency-key must be printable ASCII, got {key!r}"
                 raise GrpcCallError(text, Code.INVALID_INPUT)
             metadata.append(("idempotency-key", key))
         trace = current_trace.get()

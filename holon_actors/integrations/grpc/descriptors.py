@@ -47,11 +47,11 @@ def methods_of(catalog: Catalog) -> dict[str, ServedFlow]:
             name = f"{name}_{re.sub(r'[^A-Za-z0-9]', '_', served.version or 'unversioned')}"
         if not _NAME.fullmatch(name):
             raise ConfigError(
-                f"flow {served.name!r}: a method of gRPC has letters, digits and _: give it"
-                " another name"
+                f"flow {served.name!r}: a gRPC method name may contain only letters, digits and _:"
+                " rename the flow"
             )
         if name in found:
-            raise ConfigError(f"two flows would be the method {name!r} of gRPC: rename one")
+            raise ConfigError(f"two flows map to the gRPC method {name!r}: rename one")
         found[name] = served
     return found
 
@@ -92,10 +92,11 @@ def _check_names(flow: str, names: Iterable[str]) -> None:
     for name in names:
         if not names_fit([name]):
             raise ConfigError(
-                f"flow {flow!r}, parameter {name!r}: a field of gRPC has letters, digits and _"
+                f"flow {flow!r}, parameter {name!r}: a gRPC field name may contain only letters,"
+                " digits and _"
             )
         other = seen.setdefault(json_name(name), name)
         if other != name:
             raise ConfigError(
-                f"flow {flow!r}: gRPC cannot tell the parameters {other!r} and {name!r} apart"
+                f"flow {flow!r}: gRPC cannot distinguish the parameters {other!r} and {name!r}"
             )

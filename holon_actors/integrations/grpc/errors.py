@@ -11,9 +11,7 @@ __all__ = ["GrpcCallError", "GrpcCallTimeout", "GrpcServerUnreachable"]
 
 @wire_named("holon_actors.integrations.grpc.errors.GrpcCallError")
 class GrpcCallError(HolonError):
-    """A call over gRPC has no result. `code` says what became of it; `retry_after` is in
-    seconds.
-    """
+    """A gRPC call failed. `code` is the outcome of the call; `retry_after` is in seconds."""
 
     def __init__(self, text: str, code: Code, retry_after: float | None = None) -> None:
         super().__init__(text)
@@ -23,11 +21,11 @@ class GrpcCallError(HolonError):
 
 @wire_named("holon_actors.integrations.grpc.errors.GrpcCallTimeout")
 class GrpcCallTimeout(GrpcCallError, TimeoutError):
-    """There was no answer in time. The flow may have run."""
+    """No response arrived in time. The flow may have run."""
 
 
 @wire_named("holon_actors.integrations.grpc.errors.GrpcServerUnreachable")
 class GrpcServerUnreachable(GrpcCallError, ConnectionError):
-    """The server could not be reached, or the connection broke before the answer. The flow may
-    have run.
+    """The server was unreachable, or the connection broke before the response. The flow may have
+    run.
     """

@@ -99,7 +99,7 @@ class Form:
             and not self._fields.keys() >= values.keys()
         ):
             name = next(name for name in values if name not in self._fields)
-            raise Misfit(f"no such field; there is {', '.join(self._fields)}", (name,))
+            raise Misfit(f"no such field; available: {', '.join(self._fields)}", (name,))
         for name, field in self._fields.items():
             if name in values:
                 self._set_checked(message, field, values[name])
@@ -181,13 +181,13 @@ def _fill_value(as_json: Callable[[Any], Any], message: Any, value: Any) -> None
     try:
         write_value(message, as_json(value))
     except UnicodeEncodeError:
-        raise Misfit("a text has half a surrogate pair in it") from None
+        raise Misfit("a string contains an unpaired surrogate") from None
 
 
 def _add_items(field: _Field, target: Any, value: Any) -> None:
     items = value if isinstance(value, list | tuple) else served_plain(value)
     if not isinstance(items, list | tuple):
-        raise Misfit(f"takes a list, got {type(value).__name__}")
+        raise Misfit(f"expected a list, got {type(value).__name__}")
     if field.fill is None:
         try:
             target.extend(items)
@@ -208,7 +208,7 @@ def _add_items(field: _Field, target: Any, value: Any) -> None:
 def _add_entries(field: _Field, target: Any, value: Any) -> None:
     entries = value if isinstance(value, Mapping) else served_plain(value)
     if not isinstance(entries, Mapping):
-        raise Misfit(f"takes an object, got {type(value).__name__}")
+        raise Misfit(f"expected an object, got {type(value).__name__}")
     for key, item in entries.items():
         name = key if isinstance(key, str) else next(iter(plain({key: None})))
         try:
@@ -231,5 +231,5 @@ def _values_of(value: Any) -> Mapping[str, Any]:
     else:
         found = served_plain(value)
     if not isinstance(found, dict):
-        raise Misfit(f"takes an object, got {type(value).__name__}")
+        raise Misfit(f"expected an object, got {type(value).__name__}")
     return found

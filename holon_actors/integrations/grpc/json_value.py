@@ -40,7 +40,7 @@ def write_value(message: Any, value: Any) -> None:
         case bool():
             message.bool_value = value
         case int() if abs(value) > _EXACT and (abs(value) >= 2**64 or int(float(value)) != value):
-            raise Misfit(f"{value} is too large to be exact here; send it as text")
+            raise Misfit(f"{value} is too large to be represented exactly; send it as a string")
         case int() | float():
             message.number_value = value
         case str():

@@ -166,7 +166,7 @@ class _Method:
         metadata: Mapping[str, Any] = dict(context.invocation_metadata() or ())
         key = metadata.get("idempotency-key")
         if key is not None and len(key) not in range(1, _KEY_MAX + 1):
-            reason = f"an idempotency-key has 1 to {_KEY_MAX} characters"
+            reason = f"an idempotency-key must have 1 to {_KEY_MAX} characters"
             raise FlowInputError(served.name, None, reason)
         return Call(
             flow=served.name,
@@ -195,7 +195,7 @@ class _Method:
 
     async def _abort(self, answer: Answer, context: grpc.aio.ServicerContext) -> None:
         if answer.code is Code.FAILED:
-            _log.error("flow %r has failed", self._served.name, exc_info=answer.error)
+            _log.error("flow %r failed", self._served.name, exc_info=answer.error)
         status = status_of(answer, self._served.name)
         await context.abort_with_status(rpc_status.to_status(status))
 
@@ -219,7 +219,7 @@ class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has 
 
 
 async def _refuse(_: Any, context: grpc.aio.ServicerContext) -> NoReturn:
-    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "a bearer token is needed")
+    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "a valid bearer token is required")
     raise AssertionError  # `abort` has raised
 
 

@@ -12,8 +12,8 @@ SERVICE = "holon.Flows"
 
 
 def proto_of(flows: Flows, service: str = SERVICE) -> str:
-    """Return the text of the `.proto` file that a `GrpcServer` of these flows follows. Raises
-    `MissingExtra` without grpcio, and `ConfigError` for a name that gRPC cannot have.
+    """Return the text of the `.proto` file that describes a `GrpcServer` with these flows. Raises
+    `MissingExtra` without grpcio, and `ConfigError` for a name that is invalid in gRPC.
     """
     try:
         from holon_actors.integrations.grpc import descriptors, proto_text  # noqa: PLC0415

@@ -69,7 +69,7 @@ class Method:
         try:
             message = self._reply.message.FromString(reply)
         except DecodeError:
-            text = f"{self._flow}: the reply is malformed, or nested too deeply"
+            text = f"{self._flow}: the response is malformed, or nested too deeply"
             raise GrpcCallError(text, Code.FAILED) from None
         return self._reply.read(message)["result"]
 
@@ -104,7 +104,7 @@ class Service:
         try:
             found = descriptor_pool.DescriptorPool(files).FindServiceByName(self.name)
         except KeyError:
-            text = f"no service {self.name!r} is described there"
+            text = f"the server's reflection lists no service {self.name!r}"
             raise GrpcCallError(text, Code.NOT_FOUND) from None
         self.methods = {
             method.name: Method(self.channel, f"/{self.name}/{method.name}", method)

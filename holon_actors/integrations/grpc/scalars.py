@@ -28,7 +28,7 @@ def _integer(value: Any) -> int:
     if not isinstance(value, int):
         raise _refused("an integer", value)
     if value not in _INT64:
-        raise Misfit(f"an integer has 64 bits here, got one of {value.bit_length() + 1}")
+        raise Misfit(f"integers are limited to 64 bits, got {value.bit_length() + 1} bits")
     return value
 
 
@@ -48,7 +48,7 @@ def _text(value: Any) -> str:
     try:
         value.encode()
     except UnicodeEncodeError:
-        raise Misfit("the text has half a surrogate pair in it") from None
+        raise Misfit("the string contains an unpaired surrogate") from None
     return value
 
 
@@ -68,7 +68,7 @@ def _boolean(value: Any) -> bool:
 
 
 def _refused(wanted: str, value: Any) -> Misfit:
-    return Misfit(f"takes {wanted}, got {type(value).__name__}")
+    return Misfit(f"expected {wanted}, got {type(value).__name__}")
 
 
 # By the type of the field: the Python type that fits as it is, and the conversion of others.

@@ -51,9 +51,9 @@ def status_of(answer: Answer, flow: str) -> Any:
     """
     error = answer.error
     if isinstance(error, Misfit):
-        text = f"flow {flow!r} returned what its reply cannot hold: {error}"
+        text = f"flow {flow!r} returned a value that is invalid for its response type: {error}"
     elif answer.code is Code.FAILED:
-        text = f"flow {flow!r} has failed"
+        text = f"flow {flow!r} failed"
     else:
         text = str(error or answer.code.value)
     status = status_pb2.Status(code=_CODES[answer.code], message=_short(text))

@@ -1,4 +1,4 @@
-"""Flows over HTTP."""
+"""Serve and call flows over HTTP."""
 
 from holon_actors.integrations.http.client import HttpClient
 from holon_actors.integrations.http.errors import (

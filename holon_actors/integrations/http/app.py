@@ -121,7 +121,7 @@ class FlowApp:
             return Response(status=204, headers={"Allow": ", ".join((*methods, "OPTIONS"))})
         if request.method not in methods:
             allowed = {"Allow": ", ".join((*methods, "OPTIONS"))}
-            text = f"{request.path} takes {' and '.join(methods)}, not {request.method}"
+            text = f"{request.path} accepts {' and '.join(methods)}, not {request.method}"
             return problem(405, text, headers=allowed)
         return await self._call(route, request)
 
@@ -129,12 +129,12 @@ class FlowApp:
         sent = request.headers.get("content-type", "")
         reading = JSON if request.method != "POST" or _is_form(sent) else format_of(sent)
         if reading is None:
-            return problem(415, "the body may be application/json or application/msgpack")
+            return problem(415, "the body must be application/json or application/msgpack")
         accept = request.headers.get("accept", "")
         writing = wanted_format(accept, reading)
         streams = route.served.streams
         if writing is None and not ((streams and "event-stream" in accept) or "ndjson" in accept):
-            return problem(406, "the answer can be application/json or application/msgpack")
+            return problem(406, "the response can only be application/json or application/msgpack")
         try:
             value = await self._input(route, request, reading)
             call = self._call_of(route, request, value)
@@ -174,7 +174,7 @@ class FlowApp:
         if key is not None:
             key = key.strip().removeprefix('"').removesuffix('"')
             if not (0 < len(key) <= _KEY_MAX and key.isprintable()):
-                raise ConfigError(f"Idempotency-Key: 1 to {_KEY_MAX} printable characters")
+                raise ConfigError(f"Idempotency-Key must have 1 to {_KEY_MAX} printable characters")
         return Call(
             flow=route.served.name,
             version=route.served.version,
@@ -192,7 +192,11 @@ class FlowApp:
         except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
             name, instance = route.served.name, new_instance()
             _log.error("flow %r: %s (%s)", name, error, instance)
-            return problem(500, f"flow {name!r} returned what has no JSON form", instance=instance)
+            return problem(
+                500,
+                f"flow {name!r} returned a value that is not JSON serializable",
+                instance=instance,
+            )
         headers = {"Content-Type": writing.content_type}
         if route.served.flow.meta.pure:
             tag = headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'

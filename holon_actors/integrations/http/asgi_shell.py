@@ -160,7 +160,7 @@ def _unpacked(body: bytes, limits: Limits) -> bytes:
             raise ContentError(f"the body is malformed: {error}") from None
         limits.check_size(len(found))
         if not unpacking.eof:
-            raise ContentError("the body is malformed: its compressed data breaks off")
+            raise ContentError("the body is malformed: its compressed data is truncated")
         body = unpacking.unused_data
     if body:
         raise ContentError(f"the body has more than {_MEMBERS_MAX} compressed members")

@@ -25,7 +25,7 @@ class Limits:
     def check_size(self, size: int) -> None:
         """Raise `BodyTooLarge` for a size that is over the limit."""
         if size > self.size_max:
-            raise BodyTooLarge(f"the body may have {self.size_max} bytes")
+            raise BodyTooLarge(f"the body exceeds the limit of {self.size_max} bytes")
 
     def ends_at(self, began: float, size: int) -> float:
         """Return when more has to be there than the `size` bytes so far."""
@@ -44,5 +44,5 @@ async def read_within(limits: Limits, chunks: AsyncIterator[bytes]) -> bytes:
                 found.append(chunk)
                 limit.reschedule(limits.ends_at(began, size))
     except TimeoutError:
-        raise BodyTooSlow(f"the body came too slowly: {size} bytes so far") from None
+        raise BodyTooSlow(f"the body arrived too slowly: {size} bytes so far") from None
     return b"".join(found)

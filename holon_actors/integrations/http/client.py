@@ -64,21 +64,21 @@ class _Request:
 
 
 class HttpClient(ClosedByBlock):
-    """Calls flows at a server's address.
+    """Calls the flows of an HTTP server.
 
-    A call that the server has not begun is made again until its time is over. So is one whose
-    connection broke, if it has a key: then it runs once all the same. Use it as `async with
-    HttpClient(url) as client:`, or call `close` in the end.
+    The client retries a call that the server has not started, until the call times out. It also
+    retries a call whose connection broke, if the call has an idempotency key: the flow still runs
+    only once. Use the client in `async with`, or call `close` when you are done.
 
-    `headers` go with each call. `tls` is an `ssl.SSLContext`, for an authority of your own or a
-    certificate of the caller.
+    `headers` are sent with each call. `tls` is an `ssl.SSLContext`, for a private certificate
+    authority or a client certificate.
     """
 
     def __init__(
         self, url: str, *, headers: dict[str, str] | None = None, tls: ssl.SSLContext | None = None
     ) -> None:
         if tls is not None and not url.lower().startswith("https://"):
-            raise ConfigError("HttpClient(tls=...): the address has to begin with https://")
+            raise ConfigError("HttpClient(tls=...): the address must start with https://")
         self._tls = tls
         self._url = url.rstrip("/")
         self._headers = headers or {}
@@ -107,7 +107,7 @@ class HttpClient(ClosedByBlock):
         idempotency_key: str | None = None,
         again: bool = True,
     ) -> Any:
-        """Return the result of a flow. Without `again` the call is made once, whatever comes.
+        """Return the result of a flow. With `again=False` the call is never retried.
 
         Raises `HttpCallError`, `HttpCallTimeout` and `HttpServerUnreachable`.
         """
@@ -124,12 +124,11 @@ class HttpClient(ClosedByBlock):
     async def stream(
         self, path: str, data: Any = None, *, timeout: float = TIMEOUT_S, again: bool = True
     ) -> AsyncGenerator[Any, None]:
-        """Yield the items of a flow that is a generator, as they come. The timeout is for the
-        whole stream.
+        """Yield the items of a generator flow as they arrive. The timeout covers the whole stream.
 
-        The flow ends with its last item, or as the stream is closed, which
-        `async with contextlib.aclosing(client.stream(...)) as items` does. A slow reader holds it
-        up. Raises the errors of `call`, also after some items.
+        The flow stops after its last item, or when you close the stream, for example with `async
+        with contextlib.aclosing(client.stream(...)) as items`. A slow reader applies backpressure
+        to the flow. Raises the same errors as `call`, possibly after some items.
         """
 
         async def begun(response: aiohttp.ClientResponse) -> aiohttp.ClientResponse:
@@ -141,13 +140,13 @@ class HttpClient(ClosedByBlock):
         events = EventReader()
         try:
             if response.content_type != _EVENTS:
-                text = f"{path}: the answer is no stream, but {response.content_type}"
+                text = f"{path}: the response is not a stream, but {response.content_type}"
                 raise HttpCallError(text, response.status, Code.FAILED)
             while True:
                 async with self._within(request):
                     chunk = await response.content.readany()
                 if not chunk:
-                    raise HttpServerUnreachable(f"{self._url_of(path)}: the stream broke off")
+                    raise HttpServerUnreachable(f"{self._url_of(path)}: the stream was interrupted")
                 for event, content in events.read(chunk):
                     if event == "end":
                         return
@@ -193,7 +192,7 @@ class HttpClient(ClosedByBlock):
             reason = str(error) or type(error).__name__
             raise HttpServerUnreachable(f"{self._url_of(request.path)}: {reason}") from error
         except TimeoutError:
-            text = f"{request.path}: no answer within {request.timeout_s:g} s"
+            text = f"{request.path}: no response within {request.timeout_s:g} s"
             raise HttpCallTimeout(text, 0, Code.TIMED_OUT) from None
 
     async def _attempt(self, request: _Request) -> aiohttp.ClientResponse:
@@ -213,7 +212,7 @@ class HttpClient(ClosedByBlock):
         async with response:
             content = await response.read()
         if response.status == 406 and request.accept == _EVENTS:
-            text = f"{path}: the flow is no generator: use call instead of stream"
+            text = f"{path}: the flow is not a generator: use call instead of stream"
             raise HttpCallError(text, response.status, Code.INVALID_INPUT)
         raise _error_of(path, response.status, response.headers, content)
 
@@ -229,12 +228,12 @@ class HttpClient(ClosedByBlock):
 def _value_of(path: str, status: int, kind: str, content: bytes) -> Any:
     """Return the result in a body. Streams have none, and neither have the pages of proxies."""
     if kind == "application/x-ndjson":
-        text = f"{path}: the answer is not JSON, but {kind}: use stream instead of call"
+        text = f"{path}: the response is not JSON, but {kind}: use stream instead of call"
         raise HttpCallError(text, status, Code.INVALID_INPUT)
     try:
         return json.loads(content) if content else None
     except ValueError:
-        text = f"{path}: the answer is not JSON, but {kind}"
+        text = f"{path}: the response is not JSON, but {kind}"
         raise HttpCallError(text, status, Code.FAILED) from None
 
 

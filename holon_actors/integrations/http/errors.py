@@ -14,11 +14,11 @@ __all__ = ["HttpCallError", "HttpCallTimeout", "HttpServerUnreachable"]
 
 @wire_named("holon_actors.integrations.http.errors.HttpCallError")
 class HttpCallError(HolonError):
-    """A server answered a call with a problem.
+    """The server responded to a call with an error.
 
-    `status` is that of HTTP, and `code` says what became of the call. `errors` has the places of
-    the input that do not fit, each with "detail" and "pointer". `retry_after` is in seconds.
-    `instance` names this occurrence in the server's log, or is None.
+    `status` is the HTTP status, and `code` is the outcome of the call. `errors` lists the invalid
+    parts of the input, each with "detail" and "pointer". `retry_after` is in seconds. `instance`
+    identifies this occurrence in the server's log, or is None.
     """
 
     def __init__(
@@ -40,9 +40,9 @@ class HttpCallError(HolonError):
 
 @wire_named("holon_actors.integrations.http.errors.HttpCallTimeout")
 class HttpCallTimeout(HttpCallError, TimeoutError):
-    """There was no answer in time. The flow may have run."""
+    """No response arrived in time. The flow may have run."""
 
 
 @wire_named("holon_actors.integrations.http.errors.HttpServerUnreachable")
 class HttpServerUnreachable(HolonError, ConnectionError):
-    """The server could not be reached, or the connection broke before the answer."""
+    """The server was unreachable, or the connection broke before the response."""

@@ -41,11 +41,11 @@ def read_form(content_type: str, body: bytes, schemas: Schemas) -> dict[str, Any
     """Return the fields of a `multipart/form-data` body by name. Files are bytes."""
     named = _BOUNDARY.search(content_type)
     if named is None:
-        raise ContentError("the body is no form: its type names no boundary")
+        raise ContentError("the form is malformed: its Content-Type has no boundary")
     line = b"\r\n--" + (named[1] or named[2]).encode("latin-1", "replace")
     _, *parts = (b"\r\n" + body).split(line, _FIELDS_MAX + 2)
     if not parts or not parts[-1].startswith(b"--"):
-        raise ContentError("the body is no whole form, or has too many fields")
+        raise ContentError("the form is incomplete, or has too many fields")
     return _by_name([_field(part, number) for number, part in enumerate(parts[:-1])], schemas)
 
 

@@ -29,7 +29,7 @@ def with_tokens(answer: AnswerRequest, tokens: Collection[str]) -> AnswerRequest
         if request.path in OPEN_PATHS or known.accept(request.headers.get("authorization", "")):
             return await answer(request)
         headers = {"WWW-Authenticate": "Bearer"}
-        return problem(401, "a bearer token is needed, and this is none", headers=headers)
+        return problem(401, "a valid bearer token is required", headers=headers)
 
     return guarded
 

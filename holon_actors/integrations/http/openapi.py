@@ -30,17 +30,17 @@ _PROBLEM = {
 }
 _ERRORS = {
     400: "The request is malformed",
-    401: "A bearer token is needed, and missing",
-    406: "No format that the caller takes",
-    408: "The body came too slowly",
-    409: "A call with the same idempotency key is under way",
+    401: "The bearer token is missing or invalid",
+    406: "The caller accepts none of the available formats",
+    408: "The body arrived too slowly",
+    409: "A call with the same idempotency key is in flight",
     413: "The body is too large",
     415: "The body is neither JSON nor msgpack",
-    422: "The input does not fit the flow",
-    429: "Calls come faster than the flows may run; see Retry-After",
-    500: "The flow has failed",
-    503: "The server is overloaded, or about to end; see Retry-After",
-    504: "The flow took too long",
+    422: "The input is invalid",
+    429: "The rate limit is exceeded; see Retry-After",
+    500: "The flow failed",
+    503: "The server is overloaded or shutting down; see Retry-After",
+    504: "The flow timed out",
 }
 _HEADERS = [
     {
@@ -122,7 +122,7 @@ def _operation(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
         "200": {"description": "The result", "content": {kind: {"schema": output}}}
     }
     if served.streams:
-        responses["200"]["description"] = "The items: a line or an event for each one of the array"
+        responses["200"]["description"] = "The items: one line or event per array element"
         responses["200"]["content"]["text/event-stream"] = {}
     for status, text in _ERRORS.items():
         content = {"application/problem+json": {"schema": problem}}

@@ -93,8 +93,8 @@ def problem_of(
     more: dict[str, Any] = {}
     match code:
         case Code.FAILED:
-            detail = f"flow {flow!r} has failed"
-            _log.error("flow %r has failed (%s)", flow, instance, exc_info=error)
+            detail = f"flow {flow!r} failed"
+            _log.error("flow %r failed (%s)", flow, instance, exc_info=error)
         case Code.CANCELLED:
             detail = f"flow {flow!r} was cancelled"
         case _:

@@ -1,4 +1,4 @@
-"""Flows on the records of Kafka topics."""
+"""Run flows on the records of Kafka topics."""
 
 from holon_actors.integrations.kafka.dead_letters import KafkaDeadLetters
 from holon_actors.integrations.kafka.runner import KafkaRunner

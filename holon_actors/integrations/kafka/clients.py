@@ -56,12 +56,14 @@ def checked_settings(bootstrap: str, client: Mapping[str, Any]) -> dict[str, Any
         settings["ssl_context"] = _tls_context(files)
     elif files:
         first = f"client={{'ssl_{next(iter(files))}': ...}}"
-        raise ConfigError(f"{first}: for security_protocol SSL or SASL_SSL, without ssl_context")
+        raise ConfigError(f"{first}: needs security_protocol SSL or SASL_SSL, and no ssl_context")
     has_login = settings.get("security_protocol") in ("SASL_PLAINTEXT", "SASL_SSL")
     if has_login and str(settings.get("sasl_mechanism")).startswith("SCRAM"):
         for name in ("sasl_plain_username", "sasl_plain_password"):  # aiokafka checks for PLAIN
             if not isinstance(settings.get(name), str):
-                raise ConfigError(f"client={{{name!r}: ...}}: SCRAM needs it, as text")
+                raise ConfigError(
+                    f"client={{{name!r}: ...}}: SCRAM requires this setting, as a string"
+                )
     known = frozenset[str]().union(*map(_names_of, _kinds()))
     for name in settings:
         if name not in known:
@@ -112,7 +114,7 @@ def made(kind: type[Any], settings: Mapping[str, Any], **more: Any) -> Any:
     try:
         return kind(**(own | more))
     except (ValueError, TypeError) as error:
-        raise ConfigError(f"aiokafka refuses the settings of the client: {error}") from error
+        raise ConfigError(f"aiokafka rejected the client settings: {error}") from error
 
 
 class Clients:
@@ -240,14 +242,14 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     try:
         (await create_conn(host.strip("[]"), int(port), **known)).close()
     except refusals as refused:
-        return ConfigError(f"Kafka at {first} refuses the login: {refused}")
+        return ConfigError(f"Kafka at {first} rejected the login: {refused}")
     except ssl.SSLCertVerificationError as wrong:
-        why = f"{wrong.verify_message.rstrip('.')}; ssl_cafile names its authority"
+        why = f"{wrong.verify_message.rstrip('.')}; set ssl_cafile to its certificate authority"
         return ConfigError(f"the certificate of Kafka at {first} is not trusted: {why}")
     except (errors.KafkaError, OSError, ValueError, TypeError) as failed:
         alert = failed if isinstance(failed, ssl.SSLError) else failed.__cause__
         reason = getattr(alert, "reason", None) or ""
         if "ALERT" in reason and any(part in reason for part in _REFUSING_ALERTS):
             why = f"{reason}; see ssl_certfile and ssl_keyfile"
-            return ConfigError(f"Kafka at {first} refuses the certificate of the client: {why}")
+            return ConfigError(f"Kafka at {first} rejected the client certificate: {why}")
     return error

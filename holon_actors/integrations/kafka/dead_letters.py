@@ -20,7 +20,7 @@ _MARK = "holon-letter"  # of a record that was given back: which letter it was
 
 
 class KafkaDeadLetters:
-    """Reads the topic `dlq`. Letters that were given back are found in the topic for that."""
+    """Reads the dead-letter topic `dlq`. Replayed dead letters are looked up in the retry topic."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class KafkaDeadLetters:
         await self._clients.stop()
 
     async def read(self, limit: int | None = None) -> Sequence[DeadLetter]:
-        """See `DeadLetters`."""
+        """Return the dead letters, oldest first."""
         replayed = {
             dict(record.headers).get(_MARK) async for record in self._records(self._retries)
         }
@@ -106,7 +106,7 @@ class KafkaDeadLetters:
             await stop_client(consumer)
 
     async def replay(self, letters: Sequence[DeadLetter]) -> None:
-        """See `DeadLetters`."""
+        """Redeliver dead letters to the group that failed on them, and to no other group."""
         admin = self._clients.admin
         if self._retries not in await admin.list_topics():  # a producer would wait for it
             topics = Topics(self._topic, self._group, None, None)
@@ -122,8 +122,8 @@ class KafkaDeadLetters:
             )
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
-        """See `DeadLetters`. Raises `NotTheOldest`, and deletes nothing, if older letters of their
-        partitions would have to go, too.
+        """Delete dead letters. Raises `NotTheOldest`, and deletes nothing, if older dead letters in
+        the same partitions would have to be deleted too.
         """
         from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
         from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # as above
@@ -138,7 +138,8 @@ class KafkaDeadLetters:
             if record.offset < last.get(record.partition, -1) and each not in ids:
                 group = texts_of(record.headers).get("holon-group", "another group")
                 raise NotTheOldest(
-                    f"Kafka deletes from the oldest letter on, and {each}, of {group}, is older"
+                    f"Kafka deletes the oldest records first, and dead letter {each} of {group}"
+                    " is older"
                 )
         cuts = {
             TopicPartition(self._letters, partition): RecordsToDelete(offset + 1)

@@ -24,21 +24,22 @@ Guarantee = Literal["at-least-once", "exactly-once"]
 
 
 class KafkaRunner(Consumer):
-    """Runs a flow on each record of a topic, as one member of a group.
+    """Runs a flow on each record of a topic, as one member of a consumer group.
 
-    Keys are kept, and records with the same key run one after the other. A record that fails
-    `max_attempts` times goes to the topic `dlq`, with the reason in its headers. Without `dlq` it
-    stops its partition.
+    Keys are preserved, and records with the same key run in order. A record that fails
+    `max_attempts` times goes to the dead-letter topic `dlq`, with the reason in its headers.
+    Without `dlq` the record blocks its partition.
 
     - `output`: the topic for results.
-    - `guarantee`: "at-least-once", or "exactly-once" for results in `output`: records and results
+    - `guarantee`: "at-least-once", or "exactly-once" for results in `output`: offsets and results
       are then committed together.
-    - `format`: of values and results: "json", "msgpack" or "bytes".
-    - `concurrency`: the number of records at a time.
-    - `timeout`: the seconds that the flow may take.
-    - `client`: settings of aiokafka, such as those for a login.
-    - `engine`: runs the flow; by default one of the runner's own. `priority` is for a shared one.
-    - `idempotency_store`: of records with a header `idempotency-key`; by default the memory.
+    - `format`: the format of values and results: "json", "msgpack" or "bytes".
+    - `concurrency`: the number of records that are processed concurrently.
+    - `timeout`: the flow's time limit, in seconds.
+    - `client`: aiokafka settings, such as those for a login.
+    - `engine`: runs the flow. By default the runner creates one. `priority` applies to a shared
+      engine.
+    - `idempotency_store`: for records with an `idempotency-key` header; in memory by default.
     """
 
     def __init__(
@@ -65,9 +66,9 @@ class KafkaRunner(Consumer):
         except ImportError:
             raise MissingExtra("kafka", "KafkaRunner") from None
         if guarantee not in ("at-least-once", "exactly-once"):
-            raise ConfigError(f"guarantee={guarantee!r}: at-least-once or exactly-once")
+            raise ConfigError(f"guarantee={guarantee!r}: must be at-least-once or exactly-once")
         if guarantee == "exactly-once" and output is None:
-            raise ConfigError('guarantee="exactly-once": only for results, so output= is needed')
+            raise ConfigError('guarantee="exactly-once" applies to results, so it requires output=')
         warn_of_own_letters(dlq, topic)
         settings = ConsumerSettings.of(
             flow,

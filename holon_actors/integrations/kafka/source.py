@@ -382,7 +382,7 @@ class KafkaSource:
             await state.transactions.commit(offset, metadata)
         except Exception as error:  # noqa: BLE001  # aiokafka raises errors of many kinds
             where = state.name.topic, state.name.partition
-            _logger.warning("topic %s, partition %d begins anew: %r", *where, error)
+            _logger.warning("topic %s, partition %d is restarted: %r", *where, error)
             if state.is_leaving:
                 return
             assert self._session is not None

@@ -49,7 +49,7 @@ class Topics:
         kind = errors.for_code(code)
         if kind in (errors.NoError, errors.TopicAlreadyExistsError):  # another member was quicker
             return
-        text = f"Kafka at {bootstrap} does not make the topic {self.retry!r}: {kind(*why)}"
+        text = f"Kafka at {bootstrap} did not create the topic {self.retry!r}: {kind(*why)}"
         if kind.retriable or kind is errors.InvalidReplicationFactorError:  # brokers are away
             raise ConnectionError(text)
         raise ConfigError(text)

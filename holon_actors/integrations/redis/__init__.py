@@ -1,4 +1,4 @@
-"""Redis: streams, a shared cache, limits, locks and messages."""
+"""Redis: stream consumers, a shared cache, rate limits, locks and pub/sub."""
 
 from holon_actors.integrations.redis.cache import RedisCache
 from holon_actors.integrations.redis.consumer import RedisStreamConsumer

@@ -13,19 +13,21 @@ __all__ = ["RedisCache"]
 
 
 class RedisCache(ClosedByBlock):
-    """Keeps the results of pure flows for `ttl` seconds: `cached = RedisCache(url=url).wrap(f)`."""
+    """Caches the results of pure flows for `ttl` seconds: `cached =
+    RedisCache(url=url).wrap(f)`.
+    """
 
     def __init__(self, *, url: str, ttl: float | None = None) -> None:
         self.store = RedisStore(url)
         self._ttl = ttl
 
     def wrap(self, function: Any) -> Flow[Any, Any]:
-        """Return a flow that runs `function` once for an input, for all replicas. Raises
+        """Return a flow that runs `function` once per input, across all replicas. Raises
         `ConfigError` if the flow is not pure.
         """
         made = function if isinstance(function, Flow) else flow(function, pure=True)
         if not made.meta.pure:
-            raise ConfigError(f"RedisCache.wrap({made.meta.name}): only for @flow(pure=True)")
+            raise ConfigError(f"RedisCache.wrap({made.meta.name}): requires @flow(pure=True)")
         wrapped: Flow[Any, Any] = made.memoize(ttl=self._ttl, store=self.store)
         return wrapped
 

@@ -25,18 +25,18 @@ __all__ = ["RedisStreamConsumer"]
 class RedisStreamConsumer(Consumer):
     """Runs a flow on each entry of a stream, as one consumer of a group.
 
-    The field `data` has the flow's input. An entry is acknowledged when the flow has run; if it
-    fails `max_attempts` times, the entry goes to the stream `dlq`. Entries of consumers that died
-    are taken over after `min_idle` seconds. Without `dlq` an entry that fails is tried again for
-    ever.
+    The field `data` holds the flow's input. An entry is acknowledged after the flow has run. An
+    entry that fails `max_attempts` times goes to the dead-letter stream `dlq`; without `dlq` it is
+    retried forever. Entries of dead consumers are claimed after `min_idle` seconds.
 
-    - `consumer`: the name in the group; by default host and process.
-    - `output`: the stream for results, in the field `data`.
-    - `format`: of inputs and results: "json", "msgpack" or "bytes".
-    - `concurrency`: the number of entries at a time.
-    - `timeout`: the seconds that the flow may take.
-    - `engine`: runs the flow; by default one of the consumer's own. `priority` is for a shared one.
-    - `idempotency_store`: of entries with a field `idempotency-key`; by default the memory.
+    - `consumer`: the consumer's name in the group; by default derived from host and process.
+    - `output`: the stream for results, which go into the field `data`.
+    - `format`: the format of inputs and results: "json", "msgpack" or "bytes".
+    - `concurrency`: the number of entries that are processed concurrently.
+    - `timeout`: the flow's time limit, in seconds.
+    - `engine`: runs the flow. By default the consumer creates one. `priority` applies to a shared
+      engine.
+    - `idempotency_store`: for entries with an `idempotency-key` field; in memory by default.
     """
 
     def __init__(

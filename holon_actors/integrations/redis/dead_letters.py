@@ -16,7 +16,9 @@ PAGE = 500
 
 
 class RedisDeadLetters:
-    """Reads the stream `dlq`. Letters that were given back are found in the stream for that."""
+    """Reads the dead-letter stream `dlq`. Replayed dead letters are looked up in the retry
+    stream.
+    """
 
     def __init__(self, *, url: str, stream: str, group: str, dlq: str) -> None:
         self._client = connect(url, "RedisDeadLetters")
@@ -26,7 +28,7 @@ class RedisDeadLetters:
         self._retries = retry_stream(stream, group)
 
     async def read(self, limit: int | None = None) -> Sequence[DeadLetter]:
-        """See `DeadLetters`."""
+        """Return the dead letters, oldest first."""
         replayed = {fields.get(b"letter") async for _, fields in self._entries(self._retries)}
         found: list[DeadLetter] = []
         async for each, fields in self._entries(self._letters):
@@ -70,18 +72,18 @@ class RedisDeadLetters:
         )
 
     async def replay(self, letters: Sequence[DeadLetter]) -> None:
-        """See `DeadLetters`."""
+        """Redeliver dead letters to the group that failed on them, and to no other group."""
         for letter in letters:
             page = await self._page(self._letters, letter.id, letter.id)
             if not page:
-                raise LetterNotFound(f"the dead letter {letter.id!r} was dropped meanwhile")
+                raise LetterNotFound(f"the dead letter {letter.id!r} has already been dropped")
             ((each, fields),) = page
             kept = {name: value for name, value in fields.items() if name not in LETTER_FIELDS}
             entry: dict[Any, Any] = {**kept, b"letter": self._mark(each)}
             await self._client.xadd(self._retries, entry)
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
-        """See `DeadLetters`."""
+        """Delete dead letters."""
         if letters:
             await self._client.xdel(self._letters, *(letter.id for letter in letters))
 

@@ -26,4 +26,4 @@ async def free(client: Redis, key: str, owner: str) -> None:
         async with asyncio.timeout(FREE_S):
             await client.register_script(UNLOCK)([key], [owner])
     except Exception as error:  # noqa: BLE001  # the key expires
-        _logger.warning("%s could not be freed, and has to expire: %r", key, error)
+        _logger.warning("%s could not be released, and is left to expire: %r", key, error)

@@ -25,17 +25,17 @@ _logger = logging.getLogger("holon_actors")
 
 @wire_named("holon_actors.integrations.redis.lock.LockLost")
 class LockLost(HolonError, RuntimeError):
-    """The lock ran out while it was held, as Redis could not be reached in time."""
+    """The lock expired while it was held, because Redis could not be reached in time."""
 
 
 class RedisLock:
-    """Held by one program at a time: `async with RedisLock(url=url, name="report") as token:`.
+    """A distributed lock: `async with RedisLock(url=url, name="report") as token:`.
 
-    The lock is renewed while the block runs, and free `ttl` seconds after its owner has died.
-    `token` is larger than that of every owner before. Send it along to what the lock protects, and
-    refuse smaller ones there: an owner that was stopped for longer than `ttl` does not know that it
-    has lost the lock. An owner that runs knows it by the time that the lock may have run out: the
-    block is cancelled and raises `LockLost`.
+    The lock is renewed while the block runs, and expires `ttl` seconds after its owner dies.
+    `token` is a fencing token, larger than that of every earlier owner. Send it to the resource
+    that the lock protects, and reject smaller tokens there: an owner that was paused for longer
+    than `ttl` does not know that it has lost the lock. A running owner finds out by the time the
+    lock may have expired: the block is cancelled and raises `LockLost`.
     """
 
     def __init__(self, *, url: str, name: str, ttl: float = 10.0) -> None:
@@ -51,7 +51,7 @@ class RedisLock:
     async def __aenter__(self) -> int:
         """Wait for the lock. Raises `ConfigError` if this task has it already."""
         if self._user is asyncio.current_task():  # it would wait for itself, and renew for ever
-            raise ConfigError(f"{self._keys[0]} is held by this task, which cannot enter it again")
+            raise ConfigError(f"{self._keys[0]} is already held by this task, and is not reentrant")
         await self._turn.acquire()
         try:
             token, asked_at = await self._take()
@@ -77,7 +77,7 @@ class RedisLock:
             if token:
                 if clock() < asked_at + self._ttl_ms / 1000:
                     return int(token), asked_at
-                _logger.warning("%s is taken again: Redis took longer than ttl", self._keys[0])
+                _logger.warning("retrying to acquire %s: Redis took longer than ttl", self._keys[0])
             await asyncio.sleep(LOOK_S)
 
     async def _hold(self, asked_at: float) -> None:
@@ -122,7 +122,7 @@ class RedisLock:
                 task = asyncio.current_task()
                 assert task is not None
                 task.uncancel()
-                raise LockLost(f"{self._keys[0]} ran out") from error
+                raise LockLost(f"{self._keys[0]} expired while it was held") from error
         finally:
             await self._end_turn(frees=not is_lost)
 

@@ -24,7 +24,7 @@ _logger = logging.getLogger("holon_actors")
 
 @dataclass(slots=True, eq=False)
 class ChannelMessage:
-    """A message of a channel. `value` is its JSON, or its text if it is none."""
+    """A message from a channel. `value` is the parsed JSON, or the string if it is not JSON."""
 
     channel: str
     value: Any
@@ -34,10 +34,10 @@ register_message(ChannelMessage, name="holon.redis.ChannelMessage")
 
 
 class RedisPubSub(ClosedByBlock):
-    """Tells actors what is published in channels, and publishes what they say.
+    """Delivers the messages of Redis channels to actors, and publishes to channels.
 
-    Redis keeps no messages: while it is away, or nobody listens, they are lost. Use a stream for
-    those that must arrive.
+    Redis does not store these messages: they are lost while Redis is unreachable or the channel has
+    no subscriber. Use a stream for messages that must arrive.
     """
 
     def __init__(self, *, url: str) -> None:
@@ -47,8 +47,8 @@ class RedisPubSub(ClosedByBlock):
         self._listening: dict[str, asyncio.Task[None]] = {}
 
     async def subscribe(self, channel: str, actor: ActorRef[Any]) -> None:
-        """Tell an actor each message of a channel, as a `ChannelMessage`, from now on. Raises what
-        Redis refuses, and `ConfigError` if that is the login.
+        """Send each new message of a channel to an actor, as a `ChannelMessage`. Raises the error
+        of Redis if it rejects the subscription, and `ConfigError` if it rejects the login.
         """
         name = f"{channel}\0{actor.address}"
         if name in self._listening:
@@ -78,17 +78,17 @@ class RedisPubSub(ClosedByBlock):
                             actor.tell(ChannelMessage(channel, _value(message["data"])))
             except error_kinds() as error:
                 if isinstance(error, AuthenticationError) and not subscribed.done():
-                    text = f"channel {channel}: Redis refuses the login: {error}"
+                    text = f"channel {channel}: Redis rejected the login: {error}"
                     raise ConfigError(text) from error
-                _logger.warning("channel %s: Redis is away: %s", channel, error)
+                _logger.warning("channel %s: Redis is unreachable: %s", channel, error)
                 await asyncio.sleep(AWAY_S)
 
     async def publish(self, channel: str, value: Any) -> int:
-        """Publish a value as JSON. Returns how many listen."""
+        """Publish a value as JSON. Returns the number of subscribers."""
         return int(await self._client.publish(channel, served_json(value)))
 
     async def close(self) -> None:
-        """Listen no more."""
+        """Cancel all subscriptions."""
         await end_tasks(*self._listening.values())
         await disconnect(self._client)
 

@@ -67,7 +67,7 @@ class RedisSource:
         self._own: list[Entry] = []
 
     async def open(self, session: Session) -> None:
-        """Make the group. Raises `ConfigError` if Redis refuses the login, or the name is that of
+        """Make the group. Raises `ConfigError` if Redis rejected the login, or the name is that of
         something else.
         """
         from redis import exceptions  # noqa: PLC0415  # an extra, which is there
@@ -75,7 +75,7 @@ class RedisSource:
         try:
             await self._reader.create_groups()
         except (exceptions.AuthenticationError, exceptions.NoPermissionError) as error:
-            raise ConfigError(f"{self.name}: Redis refuses the login: {error}") from error
+            raise ConfigError(f"{self.name}: Redis rejected the login: {error}") from error
         except self.away:
             raise
         except exceptions.ResponseError as error:

@@ -35,13 +35,13 @@ _logger = logging.getLogger("holon_actors")
 
 
 class RedisStore(ClosedByBlock):
-    """Keeps in Redis what the replicas of a program share.
+    """Stores in Redis the state that the replicas of a program share.
 
     - `flow.memoize(ttl=60, store=store)`: results, computed once for all replicas
-    - `flow.rate_limit("10/s", store=store)`: one limit for all replicas
-    - `idempotency_store=store`: of servers
+    - `flow.rate_limit("10/s", store=store)`: one rate limit for all replicas
+    - `idempotency_store=store`: the idempotency keys of servers
 
-    `prefix` begins all keys. Use it in `async with`, or call `close` in the end.
+    All keys start with `prefix`. Use the store in `async with`, or call `close` when you are done.
     """
 
     def __init__(self, url: str, *, prefix: str = "holon") -> None:
@@ -65,7 +65,9 @@ class RedisStore(ClosedByBlock):
     async def cached(
         self, name: str, value: Any, ttl: float | None, compute: Callable[[], Awaitable[Any]]
     ) -> Any:
-        """Return the result of a flow for an input. Of all who ask at once one computes it."""
+        """Return the result of a flow for an input. Only one of several concurrent callers computes
+        it.
+        """
         digest = hashlib.blake2b(dumps(_in_order(value)), digest_size=16).hexdigest()
         key = f"{self._prefix}:result:{{{name}:{digest}}}"
         lock, owner = f"{key}:lock", secrets.token_hex(8)
@@ -109,7 +111,7 @@ class RedisStore(ClosedByBlock):
     # --- rate limits ---
 
     async def take_turn(self, name: str, distance: float, burst: float) -> float:
-        """Take a turn, or return the seconds to wait before one is free."""
+        """Acquire a permit of a rate limit, or return the seconds until one is available."""
         key = f"{self._prefix}:rate:{name}"
         wait_ms = await self._take([key], [1000 * distance, 1000 * burst])
         return float(wait_ms) / 1000
@@ -123,7 +125,7 @@ class RedisStore(ClosedByBlock):
         return f"{os.getpid()}-{self._id}"  # a process that was forked is another server
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
-        """Take a key, or return its record."""
+        """Claim a key, or return its record."""
         arguments: list[Any] = [fingerprint, 1000 * hold, int(again), int(1000 * LOST_S)]
         found = await self._begin([self._key(key)], [*arguments, self._owner()])
         if found is None:
@@ -132,15 +134,15 @@ class RedisStore(ClosedByBlock):
         return Record(kept.decode(), state.decode(), bytes(answer))
 
     async def renew(self, key: str, hold: float) -> None:
-        """Hold a key for longer, unless another server has taken it over."""
+        """Extend the hold on a key, unless another server has taken it over."""
         await self._renew_key([self._key(key)], [self._owner(), 1000 * hold])
 
     async def finish(self, key: str, answer: bytes, keep: float) -> None:
-        """Store an answer, unless another server has taken the key over."""
+        """Store a response, unless another server has taken the key over."""
         await self._finish([self._key(key)], [self._owner(), answer, int(1000 * keep)])
 
     async def forget(self, key: str) -> None:
-        """Free a key, unless another server has taken it over."""
+        """Release a key, unless another server has taken it over."""
         await self._forget([self._key(key)], [self._owner()])
 
 

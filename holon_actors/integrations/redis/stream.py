@@ -17,7 +17,7 @@ __all__ = ["Entry", "Fields", "GroupReader", "retry_stream"]
 _HELD_MAX = 10_000
 _LONG_MS = 10**9
 _FIRST = b"0-0"
-_TRIMMED = "%d entries were trimmed away before the flow ran on them"
+_TRIMMED = "%d entries were trimmed before the flow processed them"
 
 _logger = logging.getLogger("holon_actors")
 

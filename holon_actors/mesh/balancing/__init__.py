@@ -1,4 +1,4 @@
-"""Chooses who gets a call: plain code that takes clock and randomness as arguments."""
+"""Load balancing: pure code that takes the clock and the randomness as arguments."""
 
 from holon_actors.mesh.balancing.balancer import Balancer
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome

@@ -87,8 +87,8 @@ class Balancer:
     # --- what discovery tells ---
 
     def update(self, added: Iterable[Endpoint], removed: Iterable[str], now: float) -> None:
-        """Take in changes: new or changed endpoints, and the instances that are gone. Calls to
-        those go on.
+        """Apply changes: new or changed endpoints, and removed instances. Calls in flight to
+        removed instances continue.
         """
         if self._began is None:
             self._began = now
@@ -105,14 +105,14 @@ class Balancer:
         self._choose_pool()
 
     def lose(self, instance: str, now: float) -> None:
-        """Let an endpoint rest whose link is down."""
+        """Open the circuit of an endpoint whose link is down."""
         member = self._members.get(instance)
         if member is not None and member.place >= 0:
             member.breaker.on_outcome(Outcome.UNREACHABLE, now, False, now, self._rng)
             self._follow(member, changed=True)
 
     def find(self, instance: str) -> None:
-        """Use an endpoint whose link is up again, unless it rests for another reason."""
+        """Use an endpoint again whose link is back up, unless it is ejected for another reason."""
         member = self._members.get(instance)
         if member is not None and member.breaker.reason == Outcome.UNREACHABLE.value:
             member.breaker.close()
@@ -166,9 +166,9 @@ class Balancer:
     ) -> Pick | None:
         """Choose an endpoint, or return None if no endpoint is known.
 
-        `tried` has the instances that have had this call already; others are preferred. A call that
-        must not be lost has `may_probe=False`, and is not sent to find out whether a broken
-        endpoint is back. Use `pick_check` for such calls.
+        `tried` holds the instances that already got this call; others are preferred. A call that
+        must not be lost has `may_probe=False`, and is never the trial call to a failed endpoint.
+        Use `pick_check` for such calls.
         """
         if now >= self._due_at:
             self._wake(now)
@@ -189,8 +189,8 @@ class Balancer:
         return self._picked(member, now, is_probe=False)
 
     def pick_probe(self, now: float, tried: Collection[str] = ()) -> Pick | None:
-        """Return an endpoint whose rest is over, or None. The call that goes there finds out
-        whether it is back.
+        """Return an endpoint that is due for a trial call, or None. That call shows whether the
+        endpoint has recovered.
         """
         self._wake(now)
         return self._probe(now, tried, may_probe=True)
@@ -203,8 +203,9 @@ class Balancer:
         return self._picked(due, now, is_probe=True)
 
     def pick_check(self, now: float) -> Pick | None:
-        """Return an endpoint whose rest is over, or None. Ask the endpoint for its health, and pass
-        the answer to `report_health`: then a call that must not be lost may go there.
+        """Return an endpoint that is due for a trial call, or None. Check the endpoint's health,
+        and pass the result to `report_health`: after that, a call that must not be lost may go
+        there.
         """
         self._wake(now)
         for _ in range(len(self._due)):
@@ -217,9 +218,8 @@ class Balancer:
         return None
 
     def report_health(self, pick: Pick, now: float, *, is_alive: bool) -> None:
-        """Take in the answer to a question for an endpoint's health. If the endpoint is well, one
-        call may go there. The rest ends with the success of that call, as an endpoint that cannot
-        work may still answer such questions.
+        """Record the result of a health check. A healthy endpoint may get one call. Its circuit
+        closes only when that call succeeds, because a broken endpoint may still pass health checks.
         """
         if is_alive:
             pick.member.breaker.is_alive = True
@@ -234,9 +234,9 @@ class Balancer:
         *,
         pause_s: float = 0.0,
     ) -> None:
-        """Learn how a call has ended. To be called once for each pick, also if it was cancelled.
-        `latency_s` is given for a stream: it was long, and not slow. `pause_s` is what an
-        overloaded endpoint has asked for.
+        """Record the outcome of a call. Call this once for each pick, even for a cancelled call.
+        Pass `latency_s` for a stream, which may be long without being slow. `pause_s` is the
+        backoff that an overloaded endpoint requested.
         """
         member = pick.member
         member.in_flight -= 1
@@ -366,7 +366,7 @@ class Balancer:
         return min(pool.usable, key=lambda member: member.in_flight)
 
     def endpoints(self) -> Iterator[EndpointView]:
-        """Yield what is known of each endpoint, for people."""
+        """Yield the state of each endpoint, for display."""
         for member in self._members.values():
             breaker = member.breaker
             reason = "" if breaker.state == "closed" else breaker.reason

@@ -12,9 +12,9 @@ __all__ = ["Endpoint", "Outcome"]
 class Endpoint:
     """One server of a service.
 
-    `instance` is its stable name, which keys are hashed to: a server that comes back under another
-    address keeps its keys. A lower `priority` is used first. `weight` is its share of the calls, as
-    compared with the others. An empty `zone` is everywhere.
+    `instance` is the stable name that keys are hashed to, so a server that returns at another
+    address keeps its keys. A lower `priority` is used first. `weight` is the server's share of the
+    calls, relative to the others. An empty `zone` matches every zone.
     """
 
     instance: str
@@ -25,7 +25,7 @@ class Endpoint:
 
 
 class Outcome(enum.Enum):
-    """The end of a call, as far as the endpoint is to blame or to praise."""
+    """The outcome of a call, as far as it reflects the endpoint's health."""
 
     SUCCEEDED = "succeeded"
     ERRED = "erred"  # the flow raised an error of its own, perhaps on all endpoints alike

@@ -9,7 +9,7 @@ __all__ = ["Pick"]
 
 
 class Pick:
-    """An endpoint that was chosen for one call. `Balancer.report` has to be told how it ended."""
+    """An endpoint that was chosen for one call. Pass the outcome to `Balancer.report`."""
 
     __slots__ = ("is_probe", "member", "sent_at")
 

@@ -72,4 +72,4 @@ STRATEGIES: Final[dict[StrategyName, Callable[[], Choose]]] = {
 def check_strategy(name: str) -> None:
     """Raise `ConfigError` if there is no such strategy."""
     if name not in STRATEGIES:
-        raise ConfigError(f"strategy={name!r}: one of {', '.join(STRATEGIES)}")
+        raise ConfigError(f"strategy={name!r}: must be one of {', '.join(STRATEGIES)}")

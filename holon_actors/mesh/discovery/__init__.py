@@ -1,4 +1,4 @@
-"""Ways to find nodes."""
+"""Service discovery: how routers find nodes."""
 
 from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
 from holon_actors.mesh.discovery.consul import ConsulDiscovery

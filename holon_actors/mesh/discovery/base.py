@@ -26,37 +26,41 @@ class NodeAddress:
 @wire_named("holon_actors.mesh.discovery.base.Change")
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Nodes that are new or changed, and the addresses that are gone."""
+    """Nodes that are new or changed, and the addresses that were removed."""
 
     added: tuple[NodeAddress, ...] = ()
     removed: tuple[str, ...] = ()
 
 
 class Discovery(Protocol):
-    """Tells where nodes are, and tells others of the own node.
+    """Finds nodes, and announces the local node to others.
 
-    Several watchers and nodes may use one discovery at a time.
+    Several watchers and nodes may use one discovery concurrently.
     """
 
     def watch(self) -> AsyncIterator[Change]:
-        """Yield all nodes first, perhaps none, and then each change.
+        """Yield all nodes first, possibly none, and then each change.
 
-        The first nodes come once the source has answered. While the source is out of reach, nothing
-        comes, so that the nodes that are known stay in use. The iterator then goes on by itself. It
-        never ends, and leaves nothing running when the wait for its next item is cancelled.
+        The first item comes once the source has responded. While the source is unreachable, nothing
+        is yielded, so the known nodes stay in use; the iterator then resumes automatically. It
+        never finishes, and leaves nothing running when the wait for its next item is cancelled.
         """
         ...
 
     async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
-        """Let others find a node, until `withdraw`. A source that is out of reach is told later."""
+        """Register a node, until `withdraw`. If the source is unreachable, the node is registered
+        later.
+        """
         ...
 
     async def withdraw(self, node: NodeAddress) -> None:
-        """Let others find the node no more. Does nothing if it was not announced."""
+        """Deregister a node. Does nothing if the node was not announced."""
         ...
 
 
 def check_discovery(value: Any) -> None:
     """Raise `ConfigError` for what is no discovery, such as a list of addresses."""
     if not callable(getattr(value, "watch", None)):
-        raise ConfigError(f"discovery={value!r}: a discovery, such as StaticDiscovery([...])")
+        raise ConfigError(
+            f"discovery={value!r}: expected a Discovery, such as StaticDiscovery([...])"
+        )

@@ -27,13 +27,13 @@ QUESTIONS = RateLimit(1, interval=5.0, burst=2)
 
 
 class ConsulDiscovery:
-    """Nodes that Consul knows and finds healthy: `ConsulDiscovery("http://127.0.0.1:8500")`.
+    """Finds the healthy nodes in Consul: `ConsulDiscovery("http://127.0.0.1:8500")`.
 
-    - `url`: the agent on this machine, which a node is registered at.
+    - `url`: the agent on this machine, with which a node registers.
     - `token`: for an agent with access control.
-    - `service`: the name in the catalogue, which all nodes of a system have in common.
-    - `ttl`: after how many seconds without a sign of life a node is not found any more.
-    - `ssl`: for https, if the agent's certificate is one of your own, or if it asks for one.
+    - `service`: the name in Consul's catalog, which all nodes of a system share.
+    - `ttl`: after how many seconds without a heartbeat a node is no longer found.
+    - `ssl`: for HTTPS, if the agent has a private certificate or requires a client certificate.
 
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without aiohttp.
     """
@@ -52,9 +52,9 @@ class ConsulDiscovery:
         except ImportError as error:
             raise MissingExtra("http", "ConsulDiscovery") from error
         if not service:
-            raise ConfigError('ConsulDiscovery(service=""): at least one character')
+            raise ConfigError('ConsulDiscovery(service=""): must not be empty')
         if not 0 < ttl < float("inf"):
-            raise ConfigError(f"ConsulDiscovery(ttl={ttl}): more than 0 seconds")
+            raise ConfigError(f"ConsulDiscovery(ttl={ttl}): must be more than 0 seconds")
         self._client = http_client.HttpClient(url, "ConsulDiscovery", ssl)
         self._errors = http_client.HTTP_ERRORS
         self._headers = self._client.basic_auth | ({"X-Consul-Token": token} if token else {})
@@ -160,5 +160,5 @@ def _nodes(entries: Any) -> list[NodeAddress]:
             for host, service in ((entry["Node"], entry["Service"]) for entry in entries)
         ]
     except (AttributeError, KeyError, TypeError):
-        raise SourceFailed("its answer is malformed") from None
+        raise SourceFailed("the response is malformed") from None
     return [node for node in found if node is not None]

@@ -17,16 +17,18 @@ __all__ = ["DnsDiscovery"]
 
 
 class DnsDiscovery:
-    """The nodes in the SRV records of a name: `DnsDiscovery("_holon._tcp.calc.services.local")`.
+    """Finds the nodes in the SRV records of a name:
+    `DnsDiscovery("_holon._tcp.calc.services.local")`.
 
-    - `nameservers`: whom to ask, such as `["127.0.0.1:5353"]`; by default those of this machine.
-    - `port`: where nodes listen if the name has only addresses (A or AAAA records).
-    - `peer`: the name that the key of the nodes was made for, if they have keys.
-    - `settings`: how often to ask.
+    - `nameservers`: the servers to query, such as `["127.0.0.1:5353"]`; by default those of this
+      machine.
+    - `port`: the port of the nodes if the name has only A or AAAA records.
+    - `peer`: the name that the nodes' key was created for, if they have keys.
+    - `settings`: how often to query.
 
-    The records' time to live says when the DNS is asked again. While it does not answer, the nodes
-    that are known stay in use. Raises `ConfigError` if the name or a nameserver is malformed, and
-    `MissingExtra` without dnspython.
+    The records' TTL decides when the query is repeated. While DNS does not respond, the known nodes
+    stay in use. Raises `ConfigError` if the name or a nameserver is malformed, and `MissingExtra`
+    without dnspython.
     """
 
     def __init__(
@@ -43,7 +45,7 @@ class DnsDiscovery:
         except ImportError as error:
             raise MissingExtra("mesh", "DnsDiscovery") from error
         if port is not None and not 0 < port < 65536:
-            raise ConfigError(f"DnsDiscovery(port={port}): from 1 to 65535")
+            raise ConfigError(f"DnsDiscovery(port={port}): must be from 1 to 65535")
         if isinstance(nameservers, str):
             nameservers = [nameservers]
         self._settings = settings or DnsSettings()
@@ -68,7 +70,7 @@ class DnsDiscovery:
         return node if self._peer is None else replace(node, url=with_peer(node.url, self._peer))
 
     async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
-        """Do nothing: the records are made by whoever runs the DNS, such as Kubernetes."""
+        """Do nothing: the DNS operator, such as Kubernetes, creates the records."""
 
     async def withdraw(self, node: NodeAddress) -> None:
         """Do nothing."""

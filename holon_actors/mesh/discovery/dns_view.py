@@ -29,11 +29,11 @@ WEIGHT_MIN = 0.01  # for records of weight 0: a very small part of the calls, se
 @wire_named("holon_actors.mesh.discovery.dns_view.DnsSettings")
 @dataclass(frozen=True, kw_only=True)
 class DnsSettings:
-    """Limits for queries of the DNS. Raises `ConfigError` if a value is out of range.
+    """Limits for DNS queries. Raises `ConfigError` if a value is out of range.
 
-    - `ttl_min_s`, `ttl_max_s`: limits for the time between two questions, in seconds. Between them
-      the records' own time to live counts. More is less load, and later news.
-    - `timeout_s`: how long to wait for an answer, with all repetitions.
+    - `ttl_min_s`, `ttl_max_s`: bounds on the time between two queries, in seconds. Within them the
+      records' own TTL applies. Higher values mean less load and slower updates.
+    - `timeout_s`: how long to wait for a response, including all retries.
     - `doubt_s`: how long most of the nodes must be missing before they are removed.
     """
 
@@ -46,11 +46,12 @@ class DnsSettings:
         if not 0 < self.ttl_min_s <= self.ttl_max_s:
             raise ConfigError(
                 f"DnsSettings(ttl_min_s={self.ttl_min_s}, ttl_max_s={self.ttl_max_s}): "
-                "more than 0, and the lower one first"
+                "must be more than 0, and ttl_min_s must not exceed ttl_max_s"
             )
         if not (self.timeout_s > 0 and self.doubt_s >= 0):
             raise ConfigError(
-                f"DnsSettings(timeout_s={self.timeout_s}, doubt_s={self.doubt_s}): more than 0"
+                f"DnsSettings(timeout_s={self.timeout_s}, doubt_s={self.doubt_s}): "
+                "must be more than 0"
             )
 
 

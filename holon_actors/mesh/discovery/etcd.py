@@ -31,12 +31,12 @@ SILENCE_S = 60.0
 
 
 class EtcdDiscovery:
-    """Nodes in etcd: `EtcdDiscovery("http://127.0.0.1:2379")`.
+    """Finds the nodes in etcd: `EtcdDiscovery("http://127.0.0.1:2379")`.
 
-    - `url`: an endpoint of etcd, perhaps with `user:password@` before the host.
-    - `prefix`: keeps apart the nodes of several systems. Each node is a key below it.
-    - `ttl`: after how many seconds etcd forgets a node that has died.
-    - `ssl`: for https, if etcd's certificate is one of your own, or if it asks for one.
+    - `url`: an etcd endpoint, optionally with `user:password@` before the host.
+    - `prefix`: separates the nodes of different systems. Each node is a key under it.
+    - `ttl`: after how many seconds etcd removes a dead node.
+    - `ssl`: for HTTPS, if etcd has a private certificate or requires a client certificate.
 
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without aiohttp.
     """
@@ -54,9 +54,9 @@ class EtcdDiscovery:
         except ImportError as error:
             raise MissingExtra("http", "EtcdDiscovery") from error
         if not prefix:
-            raise ConfigError('EtcdDiscovery(prefix=""): at least one character')
+            raise ConfigError('EtcdDiscovery(prefix=""): must not be empty')
         if ttl < 1:
-            raise ConfigError(f"EtcdDiscovery(ttl={ttl}): at least 1 second")
+            raise ConfigError(f"EtcdDiscovery(ttl={ttl}): must be at least 1 second")
         self._client = http_client.HttpClient(url, "EtcdDiscovery", ssl)
         self._errors = http_client.HTTP_ERRORS
         self._check_status = http_client.check_status
@@ -106,12 +106,12 @@ class EtcdDiscovery:
                         if int(result.get("compact_revision", 0)):
                             return
                         if result.get("canceled"):
-                            raise SourceFailed("it refuses a watch")
+                            raise SourceFailed("the watch was rejected")
                         for event in result.get("events", ()):
                             yield event
             except TimeoutError:
                 return
-        raise SourceFailed("it ended a watch")
+        raise SourceFailed("the watch was closed")
 
     # --- announcing ---
 
@@ -174,10 +174,10 @@ async def _call(session: HttpSession, method: str, request: dict[str, Any]) -> d
 def _result(answer: Any) -> dict[str, Any]:
     """Return the result in an answer. Answers of streams have it in a frame."""
     if not isinstance(answer, dict) or "error" in answer:
-        raise SourceFailed("it refuses a request")
+        raise SourceFailed("the request was rejected")
     result = answer.get("result", answer)
     if not isinstance(result, dict):
-        raise SourceFailed("its answer is malformed")
+        raise SourceFailed("the response is malformed")
     return result
 
 

@@ -92,7 +92,9 @@ class Announcement:
             async with asyncio.timeout(ANNOUNCE_S):
                 await self._remove()
         except self._errors as error:
-            _logger.warning("%s was not told that this node ends: %s", self._source, _reason(error))
+            _logger.warning(
+                "could not deregister this node from %s: %s", self._source, _reason(error)
+            )
 
 
 async def _persist(
@@ -112,12 +114,12 @@ async def _persist(
             async with aclosing(read()) as items:
                 async for item in items:
                     if failing:
-                        _logger.info("%s answers again", source)
+                        _logger.info("%s is reachable again", source)
                     failing = False
                     yield item
         except errors as error:
             if not failing:
-                _logger.warning("%s fails, and is tried again: %s", source, _reason(error))
+                _logger.warning("%s failed, retrying: %s", source, _reason(error))
             failing = True
             failures = 1 if clock() - began > RETRY_MAX_S else failures + 1
             await asyncio.sleep(jittered_backoff_s(failures, RETRY_S, RETRY_MAX_S, rng))

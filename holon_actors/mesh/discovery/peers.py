@@ -15,10 +15,11 @@ __all__ = ["PeerDiscovery"]
 
 
 class PeerDiscovery:
-    """The members of the cluster that an actor system has joined with `system.cluster.join(...)`.
+    """Finds the members of the cluster that an actor system has joined with
+    `system.cluster.join(...)`.
 
-    Each member whose system has a node is found: `MeshNode(name, system=system)`. A member that
-    does not answer stays until the cluster has declared it down.
+    Each member whose system has a node is found: `MeshNode(name, system=system)`. An unreachable
+    member stays listed until the cluster declares it down.
     """
 
     def __init__(self, system: ActorSystem) -> None:
@@ -44,14 +45,14 @@ class PeerDiscovery:
         ]
 
     async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
-        """Do nothing, as members know each other. Raises `ConfigError` for a node that runs in
-        another system than this one, as the members would not find it.
+        """Do nothing, because members know each other. Raises `ConfigError` for a node that runs in
+        a different actor system, where the members would not find it.
         """
         endpoint = self._system.endpoint
         if endpoint is None or endpoint_url(endpoint) != node.url.partition("?")[0]:
             raise ConfigError(
                 f"PeerDiscovery: {node.url} is not the system that was given; "
-                f"make the node with MeshNode({service!r}, system=system)"
+                f"create the node with MeshNode({service!r}, system=system)"
             )
 
     async def withdraw(self, node: NodeAddress) -> None:

@@ -13,9 +13,10 @@ __all__ = ["StaticDiscovery"]
 
 
 class StaticDiscovery:
-    """A list of nodes that stays as it is: `StaticDiscovery(["tcp://10.0.0.5:3000"])`.
+    """A fixed list of nodes: `StaticDiscovery(["tcp://10.0.0.5:3000"])`.
 
-    Raises `InvalidAddress` if an address is malformed, and `ConfigError` if it is no address.
+    Raises `InvalidAddress` if an address is malformed, and `ConfigError` if an item is not an
+    address.
     """
 
     def __init__(self, nodes: Iterable[str | NodeAddress]) -> None:
@@ -24,7 +25,7 @@ class StaticDiscovery:
         made = [NodeAddress(node) if isinstance(node, str) else node for node in nodes]
         for node in made:
             if not isinstance(node, NodeAddress):
-                raise ConfigError(f"StaticDiscovery([{node!r}]): addresses of nodes")
+                raise ConfigError(f"StaticDiscovery([{node!r}]): expected addresses of nodes")
             checked_endpoint(node.url)
         self.nodes = tuple({node.url: node for node in made}.values())
 
@@ -34,7 +35,7 @@ class StaticDiscovery:
         await asyncio.Event().wait()
 
     async def announce(self, node: NodeAddress, service: str, instance: str) -> None:
-        """Do nothing: the others have lists of their own."""
+        """Do nothing: other nodes have their own lists."""
 
     async def withdraw(self, node: NodeAddress) -> None:
         """Do nothing."""

@@ -24,11 +24,11 @@ QUIET_S = 0.3  # the answers to one question come within this time
 
 
 class ZeroconfDiscovery:
-    """The nodes in the local network that announce themselves by multicast DNS.
+    """Finds the nodes in the local network that announce themselves by multicast DNS.
 
-    - `interfaces`: the addresses of this machine to use, such as `["192.168.1.5"]`. By default
-      loopback alone, which finds the nodes on this machine.
-    - `service_type`: keeps apart the nodes of several systems in one network.
+    - `interfaces`: the addresses of this machine to use, such as `["192.168.1.5"]`. By default only
+      loopback, which finds the nodes on this machine.
+    - `service_type`: separates the nodes of different systems in one network.
 
     Raises `ConfigError` if an argument is malformed, and `MissingExtra` without zeroconf.
     """
@@ -47,7 +47,7 @@ class ZeroconfDiscovery:
         except ValueError as error:
             raise ConfigError(f"ZeroconfDiscovery(interfaces=...): {error}") from None
         if not self._interfaces:
-            raise ConfigError("ZeroconfDiscovery(interfaces=[]): at least one address")
+            raise ConfigError("ZeroconfDiscovery(interfaces=[]): pass at least one address")
         if not re.fullmatch(r"_(?=.{1,15}\.)[a-z0-9]+(-[a-z0-9]+)*\._(tcp|udp)", service_type):
             raise ConfigError(
                 f"ZeroconfDiscovery(service_type={service_type!r}): expected something like "

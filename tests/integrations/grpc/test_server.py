@@ -152,7 +152,7 @@ async def test_a_slow_reader_holds_up_the_flow_and_ends_it_by_leaving(client: Gr
     await until(lambda: seen[-1] == "ended")
 
 
-@pytest.mark.parametrize(("name", "text"), [("break_off", "has failed"), ("mislead", "64 bits")])
+@pytest.mark.parametrize(("name", "text"), [("break_off", "failed"), ("mislead", "64 bits")])
 async def test_an_error_in_the_middle_of_a_stream_comes_after_its_items(
     client: GrpcClient, name: str, text: str
 ) -> None:
@@ -167,7 +167,7 @@ async def test_an_error_in_the_middle_of_a_stream_comes_after_its_items(
 async def test_the_text_of_an_error_is_in_the_log(
     client: GrpcClient, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with pytest.raises(GrpcCallError, match="has failed"):
+    with pytest.raises(GrpcCallError, match="failed"):
         async for _ in client.stream("break_off"):
             pass
     assert "ValueError: secret" in caplog.text
@@ -224,7 +224,7 @@ async def test_an_idempotency_key_has_a_length(client: GrpcClient, key: str) -> 
 
 
 async def test_a_key_that_metadata_cannot_hold_is_an_error_of_the_call(client: GrpcClient) -> None:
-    with pytest.raises(GrpcCallError, match="printable characters of ASCII"):
+    with pytest.raises(GrpcCallError, match="ASCII"):
         await client.call("zeros", 1, idempotency_key="müller-1")
 
 

@@ -154,12 +154,16 @@ async def test_what_was_sent_differs_from_what_was_left_out() -> None:
 @pytest.mark.parametrize(
     ("name", "data", "text"),
     [
-        ("single", 2**63, "'x': an integer has 64 bits here"),
-        ("single", "\ud800", "'x': takes an integer"),
-        ("needed", {"numbers": [1, "b"], "name": "a"}, "'numbers': 1: takes an integer, got str"),
-        ("needed", {"number": [1]}, "'number': no such field; there is numbers, name"),
+        ("single", 2**63, "'x': .*64 bits"),
+        ("single", "\ud800", "'x': expected an integer"),
+        (
+            "needed",
+            {"numbers": [1, "b"], "name": "a"},
+            "'numbers': 1: expected an integer, got str",
+        ),
+        ("needed", {"number": [1]}, "'number': no such field.*numbers, name"),
         ("needed", [[1], "a", 3], "takes at most 2 values"),
-        ("defaults", {"x": 1, "only": [2**53 + 1]}, "'only': .* is too large to be exact here"),
+        ("defaults", {"x": 1, "only": [2**53 + 1]}, "'only': .* is too large"),
         ("whole", {1j}, "'value': complex has no JSON form"),
     ],
 )
@@ -197,7 +201,10 @@ async def test_a_result_that_the_reply_cannot_hold_is_a_failure_that_says_so() -
         return found
 
     async with GrpcServer(flows=[large, deep]) as server, GrpcClient(server.address) as client:
-        for name, text in (("large", "result: an integer has 64 bits"), ("deep", "too deeply")):
+        for name, text in (
+            ("large", "result: integers are limited to 64 bits"),
+            ("deep", "too deeply"),
+        ):
             with pytest.raises(GrpcCallError, match=text) as caught:
                 await client.call(name)
             assert caught.value.code is Code.FAILED
@@ -252,5 +259,5 @@ def test_names_that_grpc_cannot_have_are_refused_at_once() -> None:
         GrpcServer(flows=[twice])
     with pytest.raises(ConfigError, match="a package and a name"):
         GrpcServer(flows=[single], service="Flows")
-    with pytest.raises(ConfigError, match="another name"):
+    with pytest.raises(ConfigError, match="rename"):
         GrpcServer(flows={"say-it": single})

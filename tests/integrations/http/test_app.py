@@ -114,8 +114,8 @@ async def browser() -> AsyncIterator[Browser]:
         ("PUT", "/add", {"x": 1}, {}, 405, "POST"),
         ("GET", "/total", None, {}, 405, "POST"),
         ("POST", "/none", {"x": 1}, {}, 404, "'none'"),
-        ("POST", "/fail", "text", {}, 500, "has failed"),
-        ("POST", "/odd", None, {}, 500, "no JSON form"),
+        ("POST", "/fail", "text", {}, 500, "failed"),
+        ("POST", "/odd", None, {}, 500, "not JSON serializable"),
     ],
 )
 async def test_whatever_is_wrong_is_a_problem_that_says_so(

@@ -74,7 +74,7 @@ async def test_a_stream_has_the_items_of_its_flow(client: HttpClient, items: lis
 async def test_an_error_comes_after_the_items_before_it(client: HttpClient) -> None:
     items = client.stream("/each", [1, "fail"])
     assert await anext(items) == 1
-    with pytest.raises(HttpCallError, match="has failed") as caught:
+    with pytest.raises(HttpCallError, match="failed") as caught:
         await anext(items)
     assert (caught.value.status, caught.value.code) == (500, Code.FAILED)
 
@@ -128,5 +128,5 @@ async def test_a_stream_that_was_refused_is_asked_for_again_and_needs_its_end() 
     async with RawTestServer(answer) as other, HttpClient(str(other.make_url("/"))) as client:
         items = client.stream("/any")
         assert await anext(items) == 1
-        with pytest.raises(HttpServerUnreachable, match="broke off"):
+        with pytest.raises(HttpServerUnreachable, match="interrupted"):
             await anext(items)

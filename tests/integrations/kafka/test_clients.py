@@ -61,7 +61,7 @@ async def test_a_broker_that_refuses_the_certificate_of_the_client_is_not_one_th
     monkeypatch.setattr(conn, "create_conn", create_conn)
     settings = checked_settings("127.0.0.1:1", {"security_protocol": "SSL"})
     error = await explained(KafkaConnectionError("unable to bootstrap"), settings)
-    assert ("refuses the certificate of the client" in str(error)) is is_refusal
+    assert ("client certificate" in str(error)) is is_refusal
     assert isinstance(error, ConfigError) is is_refusal
 
 

@@ -59,7 +59,7 @@ async def test_letters_are_listed_given_back_to_their_group_alone_and_dropped(
         CliRunner().invoke, cli, ["dlq", "drop", letters[2]["id"], *place]
     )
     assert refused.exit_code == 1
-    assert "Kafka deletes from the oldest letter on" in refused.output
+    assert "oldest" in refused.output
     await asyncio.to_thread(dlq, "drop", place, "--limit", "2")
     assert await asyncio.to_thread(listed, place) == [("2", False)]
 

@@ -19,7 +19,7 @@ def add(progress: PartitionProgress, *offsets: int) -> list[Message]:
     return messages
 
 
-def test_rule_33_only_the_records_before_the_first_open_one_are_committed() -> None:
+def test_only_the_records_before_the_first_open_one_are_committed() -> None:
     progress = PartitionProgress(None)
     add(progress, 0, 4, 5, 9)  # a topic has gaps
     progress.finish(4)
@@ -33,7 +33,7 @@ def test_rule_33_only_the_records_before_the_first_open_one_are_committed() -> N
     assert progress.to_commit() is None
 
 
-def test_rule_37_an_attempt_that_nobody_saw_the_end_of_counts() -> None:
+def test_an_attempt_that_nobody_saw_the_end_of_counts() -> None:
     first = PartitionProgress(None)
     messages = add(first, 0, 1, 2)
     messages[1].attempts += 1

@@ -68,7 +68,7 @@ async def test_results_are_written_with_their_keys_and_offsets_are_committed(
     assert sum(ran.values()) == 101
 
 
-async def test_rule_37_poison_ends_as_a_dead_letter_with_its_bytes_and_the_reason(
+async def test_poison_ends_as_a_dead_letter_with_its_bytes_and_the_reason(
     topics: Topics,
 ) -> None:
     await topics.make("poison", "dead")
@@ -89,7 +89,7 @@ def refuse(content: bytes) -> None:
     raise ValueError("\u00e4" * 5_000)
 
 
-async def test_rule_37_a_letter_near_the_size_limit_keeps_its_bytes_and_loses_text(
+async def test_a_letter_near_the_size_limit_keeps_its_bytes_and_loses_text(
     topics: Topics,
 ) -> None:
     name, letters = await topics.new(), await topics.new()
@@ -102,7 +102,7 @@ async def test_rule_37_a_letter_near_the_size_limit_keeps_its_bytes_and_loses_te
     assert dict(letter.headers)["holon-error"].decode().startswith("ValueError: \u00e4")
 
 
-async def test_rule_37_a_letter_that_cannot_fit_stops_its_partition_and_no_other(
+async def test_a_letter_that_cannot_fit_stops_its_partition_and_no_other(
     topics: Topics, caplog: pytest.LogCaptureFixture
 ) -> None:
     name, letters = await topics.new(), await topics.new()
@@ -117,7 +117,7 @@ async def test_rule_37_a_letter_that_cannot_fit_stops_its_partition_and_no_other
     assert [letter.value for letter in await topics.read(letters)] == [bytes(10_000)]
 
 
-async def test_rule_42_results_go_on_with_the_trace_below_their_flow(topics: Topics) -> None:
+async def test_results_go_on_with_the_trace_below_their_flow(topics: Topics) -> None:
     name, output = await topics.new(), await topics.new()
     headers = [("Traceparent", f"00-{'1' * 32}-{'2' * 16}-01".encode()), ("baggage", b"a=1")]
     async with AIOKafkaProducer(bootstrap_servers=topics.bootstrap) as producer:
@@ -144,7 +144,7 @@ async def test_an_unknown_topic_is_named(topics: Topics) -> None:
             pass
 
 
-async def test_rule_34_members_share_the_partitions_and_lose_nothing(topics: Topics) -> None:
+async def test_members_share_the_partitions_and_lose_nothing(topics: Topics) -> None:
     await topics.make("shared", partitions=4)
     async with runner(topics, "shared") as first:
         await topics.fill("shared", *(b"%d" % number for number in range(200)))
@@ -174,7 +174,7 @@ async def test_records_with_one_key_keep_their_order(topics: Topics) -> None:
         assert [x for x in order if x % 3 == key] == list(range(key, 60, 3))
 
 
-async def test_rule_35_a_slow_partition_holds_up_no_other_and_polls_go_on(topics: Topics) -> None:
+async def test_a_slow_partition_holds_up_no_other_and_polls_go_on(topics: Topics) -> None:
     name = await topics.new(partitions=2)
     async with AIOKafkaProducer(bootstrap_servers=topics.bootstrap) as producer:
         for partition, values in ((0, range(-20, 0)), (1, range(1, 101))):
@@ -206,7 +206,7 @@ async def test_without_a_place_for_letters_poison_stops_its_partition_and_is_nev
     assert await topics.committed(name, f"{name}-group") == 1
 
 
-async def test_rule_37_a_record_that_ends_each_process_that_has_it_becomes_a_letter(
+async def test_a_record_that_ends_each_process_that_has_it_becomes_a_letter(
     topics: Topics,
 ) -> None:
     name, output, letters = [await topics.new(partitions=1) for _ in range(3)]
@@ -228,7 +228,7 @@ async def test_rule_37_a_record_that_ends_each_process_that_has_it_becomes_a_let
     }
 
 
-async def test_rule_36_a_member_that_wakes_up_after_its_partition_has_gone_writes_nothing(
+async def test_a_member_that_wakes_up_after_its_partition_has_gone_writes_nothing(
     topics: Topics, capfd: pytest.CaptureFixture[str]
 ) -> None:
     name, output, letters = [await topics.new(partitions=1) for _ in range(3)]
@@ -242,7 +242,7 @@ async def test_rule_36_a_member_that_wakes_up_after_its_partition_has_gone_write
         await topics.fill(name, b"1")
         await topics.until_committed(name, f"{name}-group", 2)  # it is a member again
     assert [int(record.value) for record in await topics.read(output)] == [2 * STOPS, 2]
-    assert "partition 0 begins anew" in capfd.readouterr().err
+    assert "partition 0 is restarted" in capfd.readouterr().err
 
 
 async def test_a_member_without_partitions_shows_that_its_broker_answers(
@@ -272,7 +272,7 @@ async def test_records_are_read_in_every_compression(topics: Topics) -> None:
         await until(lambda: len(ran) == 4, within_s=60.0)
 
 
-async def test_rule_31_a_client_that_hangs_is_replaced(
+async def test_a_client_that_hangs_is_replaced(
     topics: Topics, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     hang_first_session(sources.KafkaSource, monkeypatch)
@@ -319,7 +319,7 @@ async def test_a_login_that_the_broker_refuses_is_named(tmp_path: Path) -> None:
         broker.start()
         login = {"security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "PLAIN"}
         wrong = {**login, "sasl_plain_username": "shop", "sasl_plain_password": "wrong"}
-        with pytest.raises(ConfigError, match="refuses the login"):
+        with pytest.raises(ConfigError, match="the login"):
             async with runner(Topics(broker.address), "any", client=wrong):
                 pass
         right = {**wrong, "sasl_plain_password": "right"}
@@ -344,5 +344,5 @@ def test_tls_checks_the_broker_and_names_a_file_that_is_wrong() -> None:
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
     with pytest.raises(ConfigError, match="ssl_cafile='nowhere'"):
         checked_settings("a:1", {"security_protocol": "SSL", "ssl_cafile": "nowhere"})
-    with pytest.raises(ConfigError, match="for security_protocol SSL"):
+    with pytest.raises(ConfigError, match="security_protocol SSL"):
         checked_settings("a:1", {"ssl_cafile": "ca.pem"})

@@ -177,7 +177,7 @@ async def test_a_partition_whose_offset_could_not_be_read_is_opened_later(
         await until(lambda: ran)
 
 
-async def test_rule_34_a_partition_that_goes_to_another_member_begins_nothing_more(
+async def test_a_partition_that_goes_to_another_member_begins_nothing_more(
     kafka: Kafka, runner: Runner
 ) -> None:
     async with runner() as found:
@@ -263,7 +263,7 @@ async def test_results_under_way_when_a_drain_begins_are_written_once(
     assert [due for due in Transactions.written if due] == [[0]]
 
 
-async def test_rule_37_an_attempt_that_a_drain_did_not_let_end_counts_nowhere(
+async def test_an_attempt_that_a_drain_did_not_let_end_counts_nowhere(
     kafka: Kafka, runner: Runner
 ) -> None:
     @flow

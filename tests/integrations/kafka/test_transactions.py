@@ -45,7 +45,7 @@ class Producer:
         return written
 
 
-async def test_rule_36_nothing_is_committed_if_one_of_the_results_is_refused(
+async def test_nothing_is_committed_if_one_of_the_results_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     producer = Producer()
@@ -62,7 +62,7 @@ async def test_rule_36_nothing_is_committed_if_one_of_the_results_is_refused(
     assert producer.committed == 1
 
 
-async def test_rule_36_results_are_not_written_again_after_a_commit_whose_outcome_is_unknown(
+async def test_results_are_not_written_again_after_a_commit_whose_outcome_is_unknown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     producer = Producer()

@@ -67,7 +67,7 @@ async def test_each_entry_runs_once_and_is_acknowledged(client: Redis, redis_url
     assert await pending(client, "once") == 0
 
 
-async def test_rule_37_a_poison_entry_ends_as_a_dead_letter_with_its_fields_and_the_reason(
+async def test_a_poison_entry_ends_as_a_dead_letter_with_its_fields_and_the_reason(
     client: Redis, redis_url: str
 ) -> None:
     await add(client, "poison", 1, -1, b"{", "text")
@@ -83,9 +83,7 @@ async def test_rule_37_a_poison_entry_ends_as_a_dead_letter_with_its_fields_and_
     assert await pending(client, "poison") == 0
 
 
-async def test_rule_38_entries_of_a_dead_consumer_are_taken_over(
-    client: Redis, redis_url: str
-) -> None:
+async def test_entries_of_a_dead_consumer_are_taken_over(client: Redis, redis_url: str) -> None:
     await add(client, "taken", *range(5))
     await client.xgroup_create("taken", "g", id="0")
     await client.xreadgroup("g", "dead", {"taken": ">"})
@@ -94,7 +92,7 @@ async def test_rule_38_entries_of_a_dead_consumer_are_taken_over(
     assert await pending(client, "taken") == 0
 
 
-async def test_rule_38_entries_of_a_dead_consumer_are_found_behind_many_that_others_work_on(
+async def test_entries_of_a_dead_consumer_are_found_behind_many_that_others_work_on(
     client: Redis, redis_url: str
 ) -> None:
     await add(client, "behind", *range(50))
@@ -260,7 +258,7 @@ async def test_entries_of_a_dead_consumer_that_were_trimmed_away_are_logged(
     await client.xreadgroup("g", "dead", {"lost": ">"})
     await client.xtrim("lost", maxlen=0, approximate=False)
     assert await GroupReader(client, ["lost"], "g", "me").claim(10, 0) == []
-    assert "2 entries were trimmed away" in caplog.text
+    assert "2 entries were trimmed" in caplog.text
 
 
 async def test_results_are_written_once_while_redis_refuses_the_letters_beside_them(

@@ -75,7 +75,7 @@ def test_an_unknown_letter_and_a_wrong_word_are_named(redis_url: str) -> None:
     place = ["--redis", redis_url, "--stream", "none", "--group", "a", "--dlq", "none.dead"]
     ended = CliRunner().invoke(cli, ["dlq", "show", "1-1", *place])
     assert ended.exit_code == 3
-    assert "no dead letter '1-1'" in ended.output
+    assert "dead letter '1-1'" in ended.output
     ended = CliRunner().invoke(cli, ["dlq", "burn", *place])
     assert ended.exit_code == 2
     assert "list, show, replay or drop" in ended.output

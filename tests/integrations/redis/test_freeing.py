@@ -88,7 +88,7 @@ async def test_a_lock_that_cannot_be_freed_does_not_hide_what_became_of_the_work
             raise KeyError
     async with RedisStore(redis_url, prefix="kept") as store:
         assert await double.memoize(ttl=60.0, store=store)(1) == 2
-    assert "{kept}:lock could not be freed" in caplog.text
+    assert "{kept}:lock could not be released" in caplog.text
 
 
 async def test_a_slow_result_is_computed_to_its_end_though_its_lock_could_not_be_renewed(

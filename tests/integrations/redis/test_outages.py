@@ -72,7 +72,7 @@ async def test_a_server_that_is_away_for_a_minute_is_waited_for_and_no_entry_is_
     assert "ConsumerStuck" not in caplog.text
 
 
-async def test_rule_31_a_client_that_hangs_is_replaced(
+async def test_a_client_that_hangs_is_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     hang_first_session(sources.RedisSource, monkeypatch)
@@ -115,7 +115,7 @@ async def test_a_server_that_comes_back_empty_gets_the_group_again(
     with own_server(tmp_path, durable=False) as server:
         async with RedisStreamConsumer(url=server.url, stream="in", group="g", flow=abs) as found:
             server.kill()
-            await until(lambda: "the broker is away" in caplog.text)
+            await until(lambda: "the broker is unreachable" in caplog.text)
             server.start()
             await add(server, range(1))
             await until(lambda: found.counts["done"])

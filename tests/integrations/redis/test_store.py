@@ -134,7 +134,7 @@ async def test_an_owner_that_gets_no_answer_loses_the_lock_when_its_time_is_over
             await asyncio.Event().wait()
 
 
-async def test_rule_39_a_key_is_taken_once_and_its_record_is_kept(stores: list[RedisStore]) -> None:
+async def test_a_key_is_taken_once_and_its_record_is_kept(stores: list[RedisStore]) -> None:
     one, other = stores
     assert await one.begin("k", "print", 10.0, again=False) is None
     found = await other.begin("k", "print", 10.0, again=False)
@@ -152,7 +152,7 @@ async def test_rule_39_a_key_is_taken_once_and_its_record_is_kept(stores: list[R
 
 
 @pytest.mark.parametrize("step", ["renew", "release", "finish", "forget"])
-async def test_rule_39_a_server_that_has_lost_a_key_leaves_the_hold_of_the_next_one_alone(
+async def test_a_server_that_has_lost_a_key_leaves_the_hold_of_the_next_one_alone(
     stores: list[RedisStore], step: str
 ) -> None:
     lost, other = stores
@@ -171,7 +171,7 @@ async def test_rule_39_a_server_that_has_lost_a_key_leaves_the_hold_of_the_next_
     assert await lost.begin("k", "print", 0.0, again=True) == Record("print", "done", b"answer")
 
 
-async def test_rule_39_the_owner_of_a_key_renews_releases_and_frees_it(
+async def test_the_owner_of_a_key_renews_releases_and_frees_it(
     stores: list[RedisStore], client: Redis, request: pytest.FixtureRequest
 ) -> None:
     owner, other = stores

@@ -29,13 +29,13 @@ def test_equal_endpoints_get_equal_shares(strategy: str) -> None:
 
 
 @pytest.mark.parametrize("strategy", ["round-robin", "random", "least-loaded"])
-def test_rule_22_endpoints_get_calls_by_their_weight(strategy: str) -> None:
+def test_endpoints_get_calls_by_their_weight(strategy: str) -> None:
     heavy, light = endpoint("heavy", weight=3.0), endpoint("light")
     counts = spread(balancer_of(heavy, light, strategy=strategy), 0.0, 8_000)  # type: ignore[arg-type]
     assert counts["heavy"] > 1.8 * counts["light"]
 
 
-def test_rule_22_the_less_loaded_of_two_different_endpoints_gets_the_call() -> None:
+def test_the_less_loaded_of_two_different_endpoints_gets_the_call() -> None:
     balancer = balancer_of("a", "b")
     under_way = [picked(balancer, 0.0) for _ in range(100)]
     assert sum(pick.endpoint.instance == "a" for pick in under_way) == 50
@@ -45,7 +45,7 @@ def test_rule_22_the_less_loaded_of_two_different_endpoints_gets_the_call() -> N
     assert {picked(balancer, 1.0).endpoint.instance for _ in range(50)} == {"a"}
 
 
-def test_rule_23_a_new_endpoint_gets_one_call_until_it_answers() -> None:
+def test_a_new_endpoint_gets_one_call_until_it_answers() -> None:
     balancer = balancer_of("a", "b", strategy="peak-ewma")
     spread(balancer, 0.0)
     balancer.update([endpoint("new")], [], 1.0)
@@ -53,7 +53,7 @@ def test_rule_23_a_new_endpoint_gets_one_call_until_it_answers() -> None:
     assert under_way.count("new") == 1
 
 
-def test_rule_17_exactly_one_call_finds_out_whether_an_endpoint_is_back() -> None:
+def test_exactly_one_call_finds_out_whether_an_endpoint_is_back() -> None:
     balancer = balancer_of("a", "b", "c")
     fail(balancer, "b", 1.0)
     assert instances(balancer, 1.5) == {"a", "c"}
@@ -64,7 +64,7 @@ def test_rule_17_exactly_one_call_finds_out_whether_an_endpoint_is_back() -> Non
     assert instances(balancer, 3.2) == {"a", "b", "c"}
 
 
-def test_rule_17_only_a_call_ends_a_rest_and_no_answer_about_health() -> None:
+def test_only_a_call_ends_a_rest_and_no_answer_about_health() -> None:
     balancer = balancer_of("a", "b", "c")
     fail(balancer, "b", 1.0)
     # Calls that must not be lost find nothing out.
@@ -112,7 +112,7 @@ def test_another_try_goes_to_another_endpoint() -> None:
     assert picked(balancer, 0.0, tried=TEN).endpoint.instance in TEN
 
 
-def test_rule_16_an_endpoint_that_rests_takes_no_other_with_it() -> None:
+def test_an_endpoint_that_rests_takes_no_other_with_it() -> None:
     balancer = balancer_of(*TEN, strategy="random")
     for _ in range(5):
         fail(balancer, "n3", 1.0, Outcome.FAILED)
@@ -121,7 +121,7 @@ def test_rule_16_an_endpoint_that_rests_takes_no_other_with_it() -> None:
     assert instances(balancer, 1.1) == {*TEN} - {"n3"}
 
 
-def test_rule_21_with_less_than_half_of_them_usable_all_are_used() -> None:
+def test_with_less_than_half_of_them_usable_all_are_used() -> None:
     balancer = balancer_of(*TEN)
     for name in TEN[:5]:
         fail(balancer, name, 1.0)
@@ -131,14 +131,14 @@ def test_rule_21_with_less_than_half_of_them_usable_all_are_used() -> None:
     assert {pick.endpoint.instance for pick in picks} == {*TEN}
 
 
-def test_rule_20_a_single_endpoint_is_used_however_it_fails() -> None:
+def test_a_single_endpoint_is_used_however_it_fails() -> None:
     balancer = balancer_of("only")
     for _ in range(20):
         fail(balancer, "only", 1.0)
     assert instances(balancer, 1.1) == {"only"}
 
 
-def test_rule_25_a_new_endpoint_gets_its_share_bit_by_bit() -> None:
+def test_a_new_endpoint_gets_its_share_bit_by_bit() -> None:
     balancer = balancer_of("a", "b", "c", strategy="random")
     balancer.update([endpoint("new")], [], 100.0)
     shares = [spread(balancer, now, 4_000)["new"] / 4_000 for now in (100.0, 105.0, 110.0)]

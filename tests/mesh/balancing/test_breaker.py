@@ -41,7 +41,7 @@ class Calls:
         return self.breaker.until - self.breaker.since
 
 
-def test_rule_19_failures_in_a_row_begin_a_rest_of_about_a_second() -> None:
+def test_failures_in_a_row_begin_a_rest_of_about_a_second() -> None:
     calls = Calls()
     assert {calls.end(FAILED) for _ in range(4)} == {"closed"}
     assert calls.end(SUCCEEDED) == "closed"
@@ -54,19 +54,19 @@ def test_one_call_that_does_not_get_there_is_enough() -> None:
     assert Calls().end(UNREACHABLE) == "open"
 
 
-def test_rule_19_what_the_caller_did_wrong_does_not_count() -> None:
+def test_what_the_caller_did_wrong_does_not_count() -> None:
     calls = Calls()
     assert {calls.end(IGNORED) for _ in range(100)} == {"closed"}
 
 
-def test_rule_19_an_overloaded_endpoint_has_not_failed_and_rests_for_a_moment_only() -> None:
+def test_an_overloaded_endpoint_has_not_failed_and_rests_for_a_moment_only() -> None:
     calls = Calls()
     assert calls.end(REFUSED) == "open"
     assert calls.rest_s < 0.2
     assert calls.breaker.failures == 0
 
 
-def test_rule_17_rests_double_with_each_probe_that_fails_up_to_a_limit() -> None:
+def test_rests_double_with_each_probe_that_fails_up_to_a_limit() -> None:
     calls = Calls()
     calls.end(UNREACHABLE)
     lengths = []
@@ -86,7 +86,7 @@ def test_a_probe_that_succeeds_ends_the_rest_and_the_next_begins_short() -> None
     assert calls.rest_s <= 1.2
 
 
-def test_rule_17_a_probe_that_says_nothing_leaves_the_way_open_for_another() -> None:
+def test_a_probe_that_says_nothing_leaves_the_way_open_for_another() -> None:
     calls = Calls()
     calls.end(UNREACHABLE)
     assert calls.probe(IGNORED) == "due"

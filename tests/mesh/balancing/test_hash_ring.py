@@ -23,17 +23,17 @@ def homes(balancer: Balancer, now: float = 0.0) -> dict[str, str]:
     return found
 
 
-def test_rule_26_all_callers_send_a_key_to_the_same_endpoint() -> None:
+def test_all_callers_send_a_key_to_the_same_endpoint() -> None:
     mixed = random.Random(1).sample(TEN, 10)
     assert homes(balancer_of(*TEN)) == homes(balancer_of(*mixed, strategy="consistent-hash"))
 
 
-def test_rule_26_a_key_has_the_same_home_in_every_process_and_version() -> None:
+def test_a_key_has_the_same_home_in_every_process_and_version() -> None:
     found = homes(balancer_of(*TEN))
     assert [found[key] for key in KEYS[:6]] == HOMES
 
 
-def test_rule_26_a_server_with_a_new_address_keeps_its_keys() -> None:
+def test_a_server_with_a_new_address_keeps_its_keys() -> None:
     balancer = balancer_of(*TEN)
     before = homes(balancer)
     balancer.update([type(endpoint("n3"))("n3", "tcp://10.0.0.9:1")], [], 1.0)
@@ -52,7 +52,7 @@ def test_only_the_keys_of_a_removed_endpoint_move() -> None:
     assert homes(balancer, 1.0) == before
 
 
-def test_rule_26_keys_of_a_resting_endpoint_go_to_many_others_and_come_back() -> None:
+def test_keys_of_a_resting_endpoint_go_to_many_others_and_come_back() -> None:
     balancer = balancer_of(*TEN)
     before = homes(balancer)
     fail(balancer, "n3", 1.0)
@@ -62,13 +62,13 @@ def test_rule_26_keys_of_a_resting_endpoint_go_to_many_others_and_come_back() ->
     assert all(after[key] == home for key, home in before.items() if home != "n3")
 
 
-def test_rule_26_a_hot_key_does_not_overload_its_endpoint() -> None:
+def test_a_hot_key_does_not_overload_its_endpoint() -> None:
     balancer = balancer_of(*TEN, strategy="consistent-hash", load_factor=1.5)
     loads = Counter(picked(balancer, 0.0, hash_key="hot").endpoint.instance for _ in range(400))
     assert max(loads.values()) <= 1.5 * 400 / 10 + 1
 
 
-def test_rule_26_calls_without_a_key_are_spread() -> None:
+def test_calls_without_a_key_are_spread() -> None:
     counts = spread(balancer_of(*TEN, strategy="consistent-hash"), 0.0)
     assert set(counts) == {*TEN}
 

@@ -18,7 +18,7 @@ def value_s(rank: float, now: float) -> float:
     return exp(rank - now / WINDOW_S)
 
 
-def test_rule_23_a_slow_answer_counts_at_once_and_is_forgotten_slowly() -> None:
+def test_a_slow_answer_counts_at_once_and_is_forgotten_slowly() -> None:
     latency = PeakLatency(WINDOW_S)
     assert value_s(latency.observe(0.01, 0.0), 0.0) == pytest.approx(0.01)
     slow = latency.observe(1.0, 1.0)
@@ -28,7 +28,7 @@ def test_rule_23_a_slow_answer_counts_at_once_and_is_forgotten_slowly() -> None:
     assert value_s(later, 2.0) == pytest.approx(exp(-0.1) + 0.01 * (1 - exp(-0.1)))
 
 
-def test_rule_23_many_quick_answers_at_a_time_weigh_no_more_than_one() -> None:
+def test_many_quick_answers_at_a_time_weigh_no_more_than_one() -> None:
     latency = PeakLatency(WINDOW_S)
     latency.observe(1.0, 0.0)
     for _ in range(1_000):
@@ -36,7 +36,7 @@ def test_rule_23_many_quick_answers_at_a_time_weigh_no_more_than_one() -> None:
     assert value_s(rank, 0.001) > 0.99
 
 
-def test_rule_23_the_endpoint_with_the_least_latency_times_load_gets_the_call() -> None:
+def test_the_endpoint_with_the_least_latency_times_load_gets_the_call() -> None:
     balancer = balancer_of("slow", "fast", strategy="peak-ewma")
     for now in (0.0, 0.1):
         pick = picked(balancer, now)
@@ -51,7 +51,7 @@ def test_a_latency_of_nothing_is_the_shortest() -> None:
 
 
 @pytest.mark.parametrize("outcome", [Outcome.ERRED, Outcome.FAILED, Outcome.REFUSED])
-def test_rule_24_who_fails_at_once_does_not_look_fast(outcome: Outcome) -> None:
+def test_an_endpoint_that_fails_at_once_does_not_look_fast(outcome: Outcome) -> None:
     balancer = balancer_of("good", "bad", strategy="peak-ewma", failures_max=10_000)
     calls = {"good": 0, "bad": 0}
     for number in range(2_000):

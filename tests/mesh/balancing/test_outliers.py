@@ -37,7 +37,7 @@ class Service:
 
 
 @pytest.mark.parametrize(("endpoints", "sick", "most"), [(5, 1, 1), (10, 2, 1), (20, 3, 2)])
-def test_rule_18_at_most_a_tenth_is_left_out_and_one_always_may(
+def test_at_most_a_tenth_is_left_out_and_one_always_may(
     endpoints: int, sick: int, most: int
 ) -> None:
     bad = {f"n{number}" for number in range(sick)}
@@ -47,11 +47,11 @@ def test_rule_18_at_most_a_tenth_is_left_out_and_one_always_may(
 
 
 @pytest.mark.parametrize(("endpoints", "calls"), [(4, 4_000), (10, 900)])
-def test_rule_18_few_endpoints_or_calls_are_not_compared(endpoints: int, calls: int) -> None:
+def test_few_endpoints_or_calls_are_not_compared(endpoints: int, calls: int) -> None:
     assert Service(endpoints, lambda name: name == "n1").run(calls) == set()
 
 
-def test_rule_18_each_ejection_is_longer_until_healthy_intervals_have_passed() -> None:
+def test_each_ejection_is_longer_until_healthy_intervals_have_passed() -> None:
     sick = {"n1"}
     service = Service(10, lambda name: name in sick)
     breaker = service.balancer._members["n1"].breaker
@@ -73,7 +73,7 @@ def test_rule_18_each_ejection_is_longer_until_healthy_intervals_have_passed() -
     assert 24 <= next_rest_s() <= 36
 
 
-def test_rule_19_errors_of_a_flow_count_only_if_one_endpoint_has_far_more_of_them() -> None:
+def test_errors_of_a_flow_count_only_if_one_endpoint_has_far_more_of_them() -> None:
     everywhere = Service(10, lambda _: 0.3)
     assert [everywhere.run(2_000) for _ in range(20)] == [set()] * 20
     assert Service(10, lambda name: 0.9 if name == "n1" else 0.3).run(2_000) == {"n1"}

@@ -12,7 +12,7 @@ SLOW = {"server-3": 4.0}
 SAME_LOAD = LOAD * 10 / 9.25
 
 
-def test_rule_22_and_23_one_slow_server_of_ten_is_hardly_noticed() -> None:
+def test_one_slow_server_of_ten_is_hardly_noticed() -> None:
     healthy_s = simulate("peak-ewma", calls=CALLS, load=SAME_LOAD).percentile_s(99)
     assert simulate("peak-ewma", calls=CALLS, load=LOAD, slow=SLOW).percentile_s(99) < (
         1.2 * healthy_s
@@ -26,6 +26,6 @@ def test_round_robin_lets_a_slow_server_drown() -> None:
     assert simulate("round-robin", calls=CALLS, load=LOAD, slow=SLOW).percentile_s(99) > 10
 
 
-def test_rule_24_a_server_that_refuses_at_once_attracts_nothing() -> None:
+def test_a_server_that_refuses_at_once_attracts_nothing() -> None:
     run = simulate("peak-ewma", calls=CALLS, load=LOAD, clients=20, refusing="server-3")
     assert run.share("server-3") < 0.02

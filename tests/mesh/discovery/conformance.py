@@ -143,7 +143,7 @@ class Changing(Fixed):
             await source.put(nodes(7001))
             assert await watcher.next() == Change(nodes(7001))
 
-    async def test_rule_29_only_what_changed_is_told(self, source: Source) -> None:
+    async def test_only_what_changed_is_told(self, source: Source) -> None:
         await source.put(nodes(7001, 7002, 7003))
         async with watching(source) as watcher:
             await watcher.knows(nodes(7001, 7002, 7003))

@@ -20,7 +20,7 @@ from tests.mesh.discovery.conformance import Announcing, Remote, RemoteSource, W
 from tests.mesh.discovery.consul_server import ConsulServer
 from tests.support.waiting import until
 
-OUTAGE = "Consul fails, and is tried again"
+OUTAGE = "Consul failed, retrying"
 
 
 class Catalogue:
@@ -75,13 +75,11 @@ class TestConsulDiscovery(Remote, Announcing):
 @pytest.mark.parametrize(
     ("last", "answered", "following"), [(0, 7, 7), (7, 7, 7), (7, 9, 9), (9, 7, 0), (0, 0, 1)]
 )
-def test_rule_30_an_index_that_goes_backwards_begins_anew(
-    last: int, answered: int, following: int
-) -> None:
+def test_an_index_that_goes_backwards_begins_anew(last: int, answered: int, following: int) -> None:
     assert consul.next_index(last, answered) == following
 
 
-async def test_rule_30_changes_are_seen_after_the_index_went_backwards(
+async def test_changes_are_seen_after_the_index_went_backwards(
     catalogue: Catalogue,
 ) -> None:
     server = catalogue.server
@@ -98,7 +96,7 @@ async def test_rule_30_changes_are_seen_after_the_index_went_backwards(
     await watcher.close()
 
 
-async def test_rule_30_an_answer_is_no_guarantee_of_a_change(catalogue: Catalogue) -> None:
+async def test_an_answer_is_no_guarantee_of_a_change(catalogue: Catalogue) -> None:
     server = catalogue.server
     await catalogue.put(nodes(7001))
     watcher = Watcher(catalogue.discovery())
@@ -112,7 +110,7 @@ async def test_rule_30_an_answer_is_no_guarantee_of_a_change(catalogue: Catalogu
     await watcher.close()
 
 
-async def test_rule_30_a_catalogue_that_changes_all_the_time_is_not_asked_all_the_time(
+async def test_a_catalogue_that_changes_all_the_time_is_not_asked_all_the_time(
     catalogue: Catalogue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(consul, "QUESTIONS", RateLimit(1, interval=3600.0, burst=2))
@@ -169,7 +167,7 @@ async def test_an_answer_that_is_none_of_consuls_changes_nothing(
     coming = watcher.coming()
     catalogue.server.entries["x"] = {"ID": "x", "Name": "holon"}  # without a port
     catalogue.server.change()
-    await until(lambda: f"{OUTAGE}: its answer is malformed" in caplog.text)
+    await until(lambda: f"{OUTAGE}: the response is malformed" in caplog.text)
     await catalogue.put(nodes(7001, 7002))
     assert await coming == Change(nodes(7002))
     await watcher.close()

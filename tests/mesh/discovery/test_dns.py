@@ -69,7 +69,7 @@ async def first(discovery: DnsDiscovery) -> set[NodeAddress]:
     return set(change.added)
 
 
-async def test_rule_27_records_are_asked_for_by_service_and_name(zone: Zone) -> None:
+async def test_records_are_asked_for_by_service_and_name(zone: Zone) -> None:
     zone.server.have("a.test.", "A", A("127.0.0.2"))
     zone.server.have("b.test.", "AAAA", AAAA("::1"))
     zone.server.have(SERVICE, "SRV", SRV(0, 10, 7001, "a.test."), SRV(5, 0, 7002, "b.test."))
@@ -81,7 +81,7 @@ async def test_rule_27_records_are_asked_for_by_service_and_name(zone: Zone) -> 
     assert await first(zone.discovery(HOST)) == expected
 
 
-async def test_rule_27_the_shortest_time_to_live_counts(
+async def test_the_shortest_time_to_live_counts(
     zone: Zone, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     times: list[float] = []
@@ -108,7 +108,7 @@ async def test_rule_27_the_shortest_time_to_live_counts(
     await asyncio.wait([coming])
 
 
-async def test_rule_27_a_truncated_answer_is_asked_for_by_tcp(zone: Zone) -> None:
+async def test_a_truncated_answer_is_asked_for_by_tcp(zone: Zone) -> None:
     many = nodes(*range(7000, 7100))
     zone.server.have_nodes(many)
     assert await first(zone.discovery()) == set(many)
@@ -116,7 +116,7 @@ async def test_rule_27_a_truncated_answer_is_asked_for_by_tcp(zone: Zone) -> Non
 
 
 @pytest.mark.parametrize("rcode", [RCODE.SERVFAIL, RCODE.NXDOMAIN, RCODE.REFUSED])
-async def test_rule_27_the_last_nodes_stay_while_the_dns_fails(zone: Zone, rcode: int) -> None:
+async def test_the_last_nodes_stay_while_the_dns_fails(zone: Zone, rcode: int) -> None:
     zone.server.have_nodes(nodes(7001, 7002))
     watcher = Watcher(zone.discovery(settings=replace(FAST, doubt_s=600.0)))
     await watcher.next()
@@ -129,7 +129,7 @@ async def test_rule_27_the_last_nodes_stay_while_the_dns_fails(zone: Zone, rcode
     await watcher.close()
 
 
-async def test_rule_27_the_last_nodes_stay_while_the_dns_is_silent(zone: Zone) -> None:
+async def test_the_last_nodes_stay_while_the_dns_is_silent(zone: Zone) -> None:
     zone.server.have_nodes(nodes(7001))
     watcher = Watcher(zone.discovery())
     await watcher.next()
@@ -173,7 +173,7 @@ async def test_a_name_that_is_gone_for_good_has_no_nodes(zone: Zone) -> None:
     await watcher.close()
 
 
-async def test_rule_28_pods_of_a_named_port_are_found_by_their_addresses(zone: Zone) -> None:
+async def test_pods_of_a_named_port_are_found_by_their_addresses(zone: Zone) -> None:
     """A headless service of Kubernetes: a target for each pod, weights that sum up to 100."""
     name = "_holon._tcp.calc.default.svc.cluster.local."
     pods = {f"10-0-0-{n}.calc.default.svc.cluster.local.": f"10.0.0.{n}" for n in (1, 2, 3)}

@@ -21,14 +21,14 @@ def view_of(*ports: int) -> DnsView:
 
 
 @pytest.mark.parametrize(("ttl_s", "shortest"), [(0, 1), (1, 1), (5, 5), (60, 60), (86400, 60)])
-def test_rule_27_the_time_to_live_counts_within_limits(ttl_s: float, shortest: float) -> None:
+def test_the_time_to_live_counts_within_limits(ttl_s: float, shortest: float) -> None:
     rng = Random(1)
     pauses = {DnsView(SETTINGS).pause_s(DnsAnswer(ttl_s=ttl_s), rng) for _ in range(100)}
     assert len(pauses) == 100
     assert shortest <= min(pauses) < max(pauses) <= 1.1 * shortest
 
 
-def test_rule_27_nodes_survive_a_passing_nxdomain() -> None:
+def test_nodes_survive_a_passing_nxdomain() -> None:
     view = view_of(1, 2)
     view.take(DnsAnswer(), 5.0)
     view.take(DnsAnswer(), 14.0)
@@ -40,7 +40,7 @@ def test_rule_27_nodes_survive_a_passing_nxdomain() -> None:
     assert view.nodes == ()
 
 
-def test_rule_29_most_nodes_are_removed_only_after_some_time() -> None:
+def test_most_nodes_are_removed_only_after_some_time() -> None:
     view = view_of(1, 2, 3, 4, 5)
     view.take(DnsAnswer(nodes(1, 6)), 1.0)
     assert view.nodes == nodes(1, 2, 3, 4, 5, 6)
@@ -48,14 +48,14 @@ def test_rule_29_most_nodes_are_removed_only_after_some_time() -> None:
     assert view.nodes == nodes(1, 6)
 
 
-def test_rule_29_few_nodes_are_removed_at_once() -> None:
+def test_few_nodes_are_removed_at_once() -> None:
     view = view_of(1, 2, 3, 4)
     view.take(DnsAnswer(nodes(1, 2)), 1.0)
     assert view.nodes == nodes(1, 2)
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 7])
-def test_rule_28_the_number_of_replicas_changes_no_weight(replicas: int) -> None:
+def test_the_number_of_replicas_changes_no_weight(replicas: int) -> None:
     answered = [NodeAddress(f"tcp://h:{n}", weight=100 // replicas) for n in range(replicas)]
     assert {node.weight for node in proportional(answered)} == {1.0}
 

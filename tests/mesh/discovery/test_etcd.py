@@ -20,7 +20,7 @@ from tests.mesh.discovery.etcd_server import EtcdServer, encoded
 from tests.support.waiting import until
 
 numbers = count()
-OUTAGE = "etcd fails, and is tried again"
+OUTAGE = "etcd failed, retrying"
 
 
 class Keys:

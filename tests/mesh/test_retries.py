@@ -28,7 +28,7 @@ from tests.mesh.two_hops import calls_seen, serve
 from tests.support.soak import runs
 
 
-def test_rule_1_three_layers_of_routers_make_three_attempts_and_not_27() -> None:
+def test_three_layers_of_routers_make_three_attempts_and_not_27() -> None:
     @flow(idempotent=True)
     async def lower() -> None:
         await call("work")
@@ -50,7 +50,7 @@ def test_rule_1_three_layers_of_routers_make_three_attempts_and_not_27() -> None
     assert len(run(dict.fromkeys("abcd", lose), scenario)) == 3
 
 
-def test_rule_1_what_a_router_below_has_given_up_is_not_tried_again() -> None:
+def test_what_a_router_below_has_given_up_is_not_tried_again() -> None:
     error = describe(NoHealthyEndpoint("below", "given up there", ["tcp://x"]))
 
     async def scenario(_: Simulation, router: Router) -> None:
@@ -62,7 +62,7 @@ def test_rule_1_what_a_router_below_has_given_up_is_not_tried_again() -> None:
 
 
 @pytest.mark.parametrize("script", [refuse, lose])
-def test_rule_1_a_service_that_fails_sees_a_quarter_more_calls_at_most_through_two_hops(
+def test_a_service_that_fails_sees_a_quarter_more_calls_at_most_through_two_hops(
     script: Script,
 ) -> None:
     calls = runs(2_000, quick=200)
@@ -70,7 +70,7 @@ def test_rule_1_a_service_that_fails_sees_a_quarter_more_calls_at_most_through_t
     assert calls < calls_seen(script, calls) <= 1.2 * calls + free
 
 
-def test_rule_1_of_engines_that_retry_only_the_first_does_so_across_nodes() -> None:
+def test_of_engines_that_retry_only_the_first_does_so_across_nodes() -> None:
     ran: Counter[str] = Counter()
 
     @flow(idempotent=True)
@@ -107,7 +107,7 @@ def test_rule_1_of_engines_that_retry_only_the_first_does_so_across_nodes() -> N
     Simulation(1).run(scenario)
 
 
-def test_rule_2_a_service_that_fails_leaves_others_their_budget() -> None:
+def test_a_service_that_fails_leaves_others_their_budget() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         for name, more in (("work", 10), ("scripted/work", 0), ("other", 10)):
             before = len(calls)
@@ -127,7 +127,7 @@ def test_rule_2_a_service_that_fails_leaves_others_their_budget() -> None:
     run(dict.fromkeys(nodes, note), scenario, flows=("work", "other"), retry_budget=ten)
 
 
-def test_rule_2_hedges_and_retries_share_one_budget() -> None:
+def test_hedges_and_retries_share_one_budget() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         with pytest.raises(CallTimeout):
             await router.hedge("work", "silent", timeout=5.0)  # the second call uses the budget up
@@ -142,7 +142,7 @@ def test_rule_2_hedges_and_retries_share_one_budget() -> None:
     assert Counter(call.input for call in calls) == {"silent": 2, "full": 1}
 
 
-def test_rule_2_a_service_that_refuses_every_call_sees_a_fifth_more_of_them_at_most() -> None:
+def test_a_service_that_refuses_every_call_sees_a_fifth_more_of_them_at_most() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         for _ in range(500):
             with pytest.raises(ServiceOverloaded):
@@ -153,7 +153,7 @@ def test_rule_2_a_service_that_refuses_every_call_sees_a_fifth_more_of_them_at_m
     assert 500 < len(calls) <= 600
 
 
-def test_rule_3_a_retry_counts_from_its_decision_and_not_when_it_is_sent() -> None:
+def test_a_retry_counts_from_its_decision_and_not_when_it_is_sent() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         calling = [asyncio.ensure_future(router.call("work", number)) for number in range(2)]
         (failed,), (waits,) = await asyncio.wait(calling, return_when=asyncio.FIRST_COMPLETED)
@@ -172,7 +172,7 @@ def test_rule_3_a_retry_counts_from_its_decision_and_not_when_it_is_sent() -> No
     assert len(run({"a": answer}, scenario, retry_budget=one)) == 3
 
 
-def test_rule_4_with_an_empty_budget_a_call_fails_at_once_with_the_last_error() -> None:
+def test_with_an_empty_budget_a_call_fails_at_once_with_the_last_error() -> None:
     async def scenario(sim: Simulation, router: Router) -> None:
         began = router.system.clock()
         with pytest.raises(ServiceOverloaded) as raised:
@@ -194,7 +194,7 @@ def test_rule_4_with_an_empty_budget_a_call_fails_at_once_with_the_last_error() 
     )
 
 
-def test_rule_5_no_two_callers_wait_equally_long() -> None:
+def test_no_two_callers_wait_equally_long() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         async with asyncio.TaskGroup() as tasks:
             for number in range(20):
@@ -215,7 +215,7 @@ def test_rule_5_no_two_callers_wait_equally_long() -> None:
     run({"a": answer}, scenario)
 
 
-def test_rule_5_a_node_that_asks_for_a_pause_gets_it() -> None:
+def test_a_node_that_asks_for_a_pause_gets_it() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         clock = router.system.clock
         while not refused_at:
@@ -236,7 +236,7 @@ def test_rule_5_a_node_that_asks_for_a_pause_gets_it() -> None:
 
 
 @pytest.mark.parametrize("pause", [-1.0, float("nan"), float("inf")])
-def test_rule_5_after_a_pause_that_makes_no_sense_a_call_is_not_made_again(pause: float) -> None:
+def test_after_a_pause_that_makes_no_sense_a_call_is_not_made_again(pause: float) -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         with pytest.raises(ServiceOverloaded) as raised:
             await router.call("work")
@@ -246,7 +246,7 @@ def test_rule_5_after_a_pause_that_makes_no_sense_a_call_is_not_made_again(pause
     assert len(run(dict.fromkeys("abc", lambda _: odd), scenario)) == 1
 
 
-async def test_rule_6_a_stream_of_which_an_item_was_read_is_not_begun_again() -> None:
+async def test_a_stream_of_which_an_item_was_read_is_not_begun_again() -> None:
     began: list[str] = []
 
     @flow(idempotent=True)
@@ -266,12 +266,12 @@ async def test_rule_6_a_stream_of_which_an_item_was_read_is_not_begun_again() ->
             for node in (first, second):
                 if node.describe()["flows"][0]["in_flight"]:
                     assert await node.drain(0.0) == 1
-            with pytest.raises(NoHealthyEndpoint, match="broken after 1 items"):
+            with pytest.raises(NoHealthyEndpoint, match="after 1 items"):
                 await anext(items)
     assert began == ["read"]
 
 
-def test_rule_6_a_call_that_has_not_begun_is_always_safe_to_make_elsewhere() -> None:
+def test_a_call_that_has_not_begun_is_always_safe_to_make_elsewhere() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         assert [await router.call("work", n) for n in range(20)] == [*range(20)]
 
@@ -279,7 +279,7 @@ def test_rule_6_a_call_that_has_not_begun_is_always_safe_to_make_elsewhere() -> 
     assert len(calls) > 20
 
 
-def test_rule_6_a_lost_call_is_made_again_only_if_the_flow_may_run_twice() -> None:
+def test_a_lost_call_is_made_again_only_if_the_flow_may_run_twice() -> None:
     async def lost_each_time(_: Simulation, router: Router) -> None:
         with pytest.raises(NoHealthyEndpoint, match=r"'work'.*sim://a"):
             await router.call("work")
@@ -308,7 +308,7 @@ def _slow_then(script: Script) -> Script:
 
 
 @pytest.mark.parametrize(("timeout_s", "attempts"), [(0.9, 1), (5.0, 3)])
-def test_rule_7_no_call_is_made_again_with_less_time_left_than_it_usually_takes(
+def test_no_call_is_made_again_with_less_time_left_than_it_usually_takes(
     timeout_s: float, attempts: int
 ) -> None:
     async def scenario(_: Simulation, router: Router) -> None:
@@ -324,7 +324,7 @@ def test_rule_7_no_call_is_made_again_with_less_time_left_than_it_usually_takes(
 
 
 @pytest.mark.parametrize(("timeout_s", "attempts"), [(1.8, 1), (5.0, 2)])
-def test_rule_7_no_call_is_hedged_with_less_time_left_than_it_usually_takes(
+def test_no_call_is_hedged_with_less_time_left_than_it_usually_takes(
     timeout_s: float, attempts: int
 ) -> None:
     async def scenario(_: Simulation, router: Router) -> None:

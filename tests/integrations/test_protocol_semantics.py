@@ -1,4 +1,4 @@
-"""Rules of serving over HTTP and gRPC that are often got wrong, each with a test of its name."""
+"""Statuses, idempotency keys, deadlines, traces and health checks over HTTP and gRPC."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ async def post(web: aiohttp.ClientSession, path: str, body: Any, **headers: str)
         return response.status, await response.json(), response.headers
 
 
-async def test_rule_39_a_key_is_answered_by_what_is_known_of_it(web: aiohttp.ClientSession) -> None:
+async def test_a_key_is_answered_by_what_is_known_of_it(web: aiohttp.ClientSession) -> None:
     first = asyncio.ensure_future(post(web, "/wait", "a", idempotency_key="k"))
     await until(lambda: seen)
     status, problem, headers = await post(web, "/wait", "a", idempotency_key="k")
@@ -91,7 +91,7 @@ async def test_rule_39_a_key_is_answered_by_what_is_known_of_it(web: aiohttp.Cli
     assert seen == ["a"]
 
 
-async def test_rule_41_a_full_server_is_a_503_and_says_when_to_return(
+async def test_a_full_server_is_a_503_and_says_when_to_return(
     web: aiohttp.ClientSession,
 ) -> None:
     calls = [asyncio.ensure_future(post(web, "/wait", "a")) for _ in range(2)]
@@ -105,7 +105,7 @@ async def test_rule_41_a_full_server_is_a_503_and_says_when_to_return(
     await asyncio.wait(calls)
 
 
-async def test_rule_41_a_deadline_is_a_504_and_a_caller_that_leaves_ends_the_flow(
+async def test_a_deadline_is_a_504_and_a_caller_that_leaves_ends_the_flow(
     web: aiohttp.ClientSession,
 ) -> None:
     status, problem, _ = await post(web, "/wait", "late", request_timeout="50ms")
@@ -119,7 +119,7 @@ async def test_rule_41_a_deadline_is_a_504_and_a_caller_that_leaves_ends_the_flo
 @pytest.mark.parametrize(
     ("method", "path", "status"), [("GET", "/none", 404), ("DELETE", "/add", 405)]
 )
-async def test_rule_41_every_error_is_a_problem(
+async def test_every_error_is_a_problem(
     web: aiohttp.ClientSession, method: str, path: str, status: int
 ) -> None:
     async with web.request(method, path) as response:
@@ -128,7 +128,7 @@ async def test_rule_41_every_error_is_a_problem(
         assert {"type", "title", "status", "detail", "instance"} == problem.keys()
 
 
-async def test_rule_41_the_instance_of_a_problem_finds_its_cause_in_the_log(
+async def test_the_instance_of_a_problem_finds_its_cause_in_the_log(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO, "holon_actors.access")
@@ -147,7 +147,7 @@ async def test_rule_41_the_instance_of_a_problem_finds_its_cause_in_the_log(
         assert "POST '/fail' 500" in access.getMessage()
 
 
-async def test_rule_39_a_failure_is_told_again_as_the_same_problem(
+async def test_a_failure_is_told_again_as_the_same_problem(
     web: aiohttp.ClientSession,
 ) -> None:
     first, again, other = [(await post(web, "/fail", None, idempotency_key=k))[1] for k in "aab"]
@@ -155,7 +155,7 @@ async def test_rule_39_a_failure_is_told_again_as_the_same_problem(
     assert first["instance"] != other["instance"]
 
 
-async def test_rule_42_the_trace_goes_along_over_both() -> None:
+async def test_the_trace_is_propagated_over_http_and_grpc() -> None:
     above = TraceContext("1" * 32, "2" * 16)
     async with HttpServer(flows=FLOWS) as server, aiohttp.ClientSession(server.address) as web:
         assert (await post(web, "/trace", None, traceparent=above.traceparent))[1] == "1" * 32
@@ -167,7 +167,7 @@ async def test_rule_42_the_trace_goes_along_over_both() -> None:
             current_trace.reset(token)
 
 
-async def test_rule_40_errors_have_their_status_and_no_text_of_the_flow() -> None:
+async def test_errors_have_their_status_and_no_text_of_the_flow() -> None:
     async with GrpcServer(flows=FLOWS) as server, GrpcClient(server.address) as client:
         with pytest.raises(GrpcCallError) as caught:
             await client.call("fail")
@@ -180,7 +180,7 @@ async def test_rule_40_errors_have_their_status_and_no_text_of_the_flow() -> Non
             assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
 
 
-async def test_rule_40_health_is_told_by_service_and_changes_with_the_drain() -> None:
+async def test_health_is_told_by_service_and_changes_with_the_drain() -> None:
     server = GrpcServer(flows=FLOWS)
     async with server, grpc.aio.insecure_channel(server.address) as channel:
         health = health_pb2_grpc.HealthStub(channel)
