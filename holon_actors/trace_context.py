@@ -1,7 +1,8 @@
-"""Which trace a call belongs to, as W3C Trace Context tells it: `traceparent` and `tracestate`.
+"""Propagation of the trace that a call belongs to, by W3C Trace Context: `traceparent` and
+`tracestate`.
 
-Each hop keeps the trace's id and gives its own part an id of its own. A header that is malformed is
-dropped, and a new trace begins, as the standard asks for. W3C `baggage` goes along unchanged.
+Each hop keeps the trace's id and creates a new span id. A header that is malformed is dropped, and
+a new trace starts, as the standard requires. W3C `baggage` is propagated unchanged.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _BAGGAGE_MAX = 4_096
 
 @dataclass(slots=True)  # not frozen, as one is made for each hop, and that takes longer
 class TraceContext:
-    """The trace and the part of it that the running code is."""
+    """Identifies a trace, and the span in it that the running code belongs to."""
 
     trace_id: str  # 32 hexadecimal digits
     span_id: str  # 16 hexadecimal digits
@@ -34,7 +35,7 @@ class TraceContext:
 
     @classmethod
     def begin(cls, rng: RandomSource) -> TraceContext:
-        """Return a new trace."""
+        """Return the context of a new trace."""
         digits = (rng.getrandbits(192) | _NEITHER_ZERO).to_bytes(24, "big").hex()
         return cls(digits[:32], digits[32:])
 
@@ -42,7 +43,7 @@ class TraceContext:
     def parse(
         cls, traceparent: str, tracestate: str = "", baggage: str = ""
     ) -> TraceContext | None:
-        """Return the context that a header tells of, or None if the header is malformed."""
+        """Parse a `traceparent` header. Return None if the header is malformed."""
         match = _HEADER.fullmatch(traceparent.strip()) if traceparent else None
         if match is None:
             return None
@@ -56,7 +57,9 @@ class TraceContext:
 
     @classmethod
     def from_headers(cls, headers: Mapping[str, str]) -> TraceContext | None:
-        """Return the context in headers with names in lower case, or None if they have none."""
+        """Return the context in `headers`, whose names must be lowercase, or None if they contain
+        none.
+        """
         parent = headers.get("traceparent")
         if not parent:
             return None
@@ -69,17 +72,19 @@ class TraceContext:
 
     @property
     def traceparent(self) -> str:
-        """The header for the next hop."""
+        """The `traceparent` header for the next hop."""
         return f"00-{self.trace_id}-{self.span_id}-{int(self.sampled):02x}"
 
     def child(self, rng: RandomSource) -> TraceContext:
-        """Return the context of a part of this one."""
+        """Return the context of a child span."""
         own = (rng.getrandbits(64) | 1).to_bytes(8, "big").hex()
         return TraceContext(self.trace_id, own, self.sampled, self.state, self.baggage)
 
 
 def valid_baggage(text: str) -> str:
-    """Return what can be passed on of a header `baggage`: the first entries, each of them whole."""
+    """Return the part of a `baggage` header that can be propagated: its first entries, none of them
+    truncated.
+    """
     if len(text) > _BAGGAGE_MAX:
         text = text[: _BAGGAGE_MAX + 1].rpartition(",")[0]
     return _header_text(text)

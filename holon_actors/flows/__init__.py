@@ -1,7 +1,7 @@
 """Flows: composable, typed functions, and the combinators that build flows from flows.
 
-The names that every program uses are imported here. The module of any other name is loaded when the
-name is first used, so that importing flows stays quick.
+The most common names are imported eagerly. All others are loaded on first use, so that importing
+this package stays fast.
 """
 
 from typing import TYPE_CHECKING

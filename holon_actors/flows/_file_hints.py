@@ -22,7 +22,7 @@ _BY_ENDING = {
     ".json": "JSON data",
     ".jsonl": "JSON lines",
     ".md": "Markdown",
-    ".pyc": "compiled Python; name its .py file",
+    ".pyc": "compiled Python; pass its .py file instead",
     ".sh": "a shell script",
     ".toml": "TOML settings",
     ".tsv": "a table",

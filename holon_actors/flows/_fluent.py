@@ -36,7 +36,7 @@ class Fluent:
         return _combinators().pipe(self, other) if callable(other) else NotImplemented
 
     def compose(self, *flows: Any) -> Any:
-        """Another name for `pipe`: the flows run from left to right."""
+        """An alias of `pipe`: the flows run from left to right."""
         return _combinators().pipe(self, *flows)
 
     def map(self, concurrency: int | None = None) -> Any:
@@ -85,7 +85,7 @@ class Fluent:
         return _combinators().split(self, flows)
 
     def debounce(self, seconds: float) -> Any:
-        """Run this flow once for a burst of calls, after a pause of `seconds`. See
+        """Run this flow once for a burst of calls, after `seconds` without a call. See
         `flows.debounce`.
         """
         return _combinators().debounce(self, seconds)
@@ -103,7 +103,7 @@ class Fluent:
         return _combinators().fallback(self, other)
 
     def retry(self, max_retries: int = 3, **options: Any) -> Self:
-        """Run this flow again if it fails. See `flows.retry` for the options."""
+        """Retry this flow if it fails. See `flows.retry` for the options."""
         retried: Self = _combinators().retry(self, max_retries, **options)
         return retried
 

@@ -14,7 +14,7 @@ from typing import Any
 
 
 class Context(Mapping[str, Any]):
-    """An immutable mapping of named values. `context(...)` makes one."""
+    """An immutable mapping of named values. `context(...)` creates one."""
 
     __slots__ = ("_values",)
     _values: dict[str, Any]

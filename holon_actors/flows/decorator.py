@@ -98,24 +98,26 @@ def flow(fn: Callable[[], R], **options: Unpack[FlowOptions]) -> SyncFunction[[]
 @overload
 def flow(fn: Callable[P, R], **options: Unpack[FlowOptions]) -> SyncFunction[P, Several, R]: ...
 def flow(fn: Any = None, **options: Any) -> Any:
-    """Make a flow of a function, plain or `async`. Also a decorator, with or without options.
+    """Create a flow from a function, sync or `async`. Also works as a decorator, with or without
+    options.
 
     A flow is a value and not a method: in a class body it does not bind `self`.
 
     Args:
         fn: any callable. For a flow, the result is a copy with the given options changed.
         name: the flow's name; by default that of the function.
-        description: a text for people; by default the first paragraph of the function's docstring.
-        tags, version: free for your own use.
+        description: a human-readable description; by default the first paragraph of the function's
+            docstring.
+        tags, version: labels for tools, and the version by which servers and routers select it.
         pure: True if equal inputs give equal outputs, without side effects.
         isolation: where an engine runs the flow: "inline", "loop", "thread", "process" or "auto".
-        idempotent: True if running the flow twice does no harm. False if it must not be run again
-            by itself after the loss of its worker or node; where nothing is said, it may be.
+        idempotent: True if running the flow twice does no harm. False if Holon must not retry the
+            flow automatically after its worker or node is lost. If unset, Holon may retry it.
         on_error: a flow or function that receives an error of the function and returns the result
             to use instead. It does not receive `FlowInputError`.
 
     Raises:
-        ConfigError: an option is unknown, or its value does not fit.
+        ConfigError: an option is unknown, or its value is invalid.
         NotAFlow: `fn` is not callable.
     """
     _check_options(options)
@@ -150,7 +152,9 @@ def _check_options(options: dict[str, Any]) -> None:
     known = (*_FACTS, "on_error")
     for name in options:
         if name not in known:
-            raise ConfigError(f"flow({name}=...): no such option; there are: {', '.join(known)}")
+            raise ConfigError(
+                f"flow({name}=...): no such option; valid options: {', '.join(known)}"
+            )
 
 
 def _completed(options: dict[str, Any]) -> dict[str, Any]:

@@ -15,7 +15,7 @@ _PATH_KEY = "_holon_flow_path"
 
 @wire_named("holon_actors.flows.errors.FlowInputError")
 class FlowInputError(HolonError, TypeError, ValueError):
-    """The input does not fit the flow. Correct the input; a retry cannot help.
+    """The input is not valid for the flow. Correct the input; a retry cannot help.
 
     Attributes: `flow` (its name), `parameter` (its name, or None if the input as a whole is wrong)
     and `reason`.
@@ -31,7 +31,7 @@ class FlowInputError(HolonError, TypeError, ValueError):
 
 @wire_named("holon_actors.flows.errors.FlowOutputError")
 class FlowOutputError(HolonError, ValueError):
-    """A flow returned a value that the flow around it cannot use. Correct the flow.
+    """A flow returned a value that the enclosing flow cannot use. Correct the flow.
 
     Attributes: `flow` (its name) and `reason`.
     """

@@ -44,7 +44,7 @@ Awaited = Coroutine[Any, Any, Next]
 class Flow(_fluent.Fluent, Generic[In, Out]):
     """A function from `In` to `Out` that composes with `|` and the combinators.
 
-    Flows are made by `flow(...)` and by the combinators, not by this constructor.
+    Flows are created by `flow(...)` and by the combinators, not by this constructor.
     """
 
     body: Body
@@ -89,7 +89,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         arguments and a dict as its keyword arguments.
 
         Raises:
-            FlowInputError: the input does not fit the parameters.
+            FlowInputError: the input does not match the parameters.
         """
         if active_probe.get() is None:
             return self._root(value)
@@ -97,7 +97,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
 
     @cached_property
     def compiled(self) -> Callable[[Any], Any]:
-        """`apply` without the bookkeeping of a root, for the flows that contain this one."""
+        """`apply` without the setup of a top-level call. Enclosing flows call this."""
         return _run.compile_plain(self)
 
     @cached_property
@@ -139,7 +139,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         """Return the same flow with other metadata, such as `name=` or `isolation=`.
 
         Raises:
-            ConfigError: an option is unknown, or its value does not fit.
+            ConfigError: an option is unknown, or its value is invalid.
         """
         from holon_actors.flows.decorator import changed_meta  # noqa: PLC0415
 

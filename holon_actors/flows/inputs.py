@@ -27,7 +27,7 @@ from holon_actors.flows.errors import FlowInputError
 
 Shape = Literal["none", "one", "many"]
 
-_SPREAD = "a list is spread over the parameters; to pass one list, put it in another: [[...]]"
+_SPREAD = "a list is unpacked into the parameters; to pass one list, wrap it in another: [[...]]"
 
 
 class CallArguments:
@@ -50,7 +50,7 @@ def single(value: Any, flow: str) -> Any:
     one.
     """
     if type(value) is CallArguments:
-        raise FlowInputError(flow, None, f"takes one input, was called with {value!r}")
+        raise FlowInputError(flow, None, f"takes one input, but was called with {value!r}")
     return value
 
 
@@ -165,11 +165,11 @@ def _bind_many(name: str, parameters: Parameters, value: Any) -> CallArguments:
         return _bind_keywords(name, parameters, value)
     if not parameters.positional and not parameters.takes_rest:
         kind = type(value).__name__
-        raise FlowInputError(name, None, f"takes a dict of its parameters, got {kind}")
+        raise FlowInputError(name, None, f"expected a dict of parameters, got {kind}")
     missing = _missing(parameters, parameters.positional[:1])
     if missing:
         kind, wanted = type(value).__name__, ", ".join(parameters.inputs)
-        reason = f"missing: the input is one {kind}; give a list or dict with {wanted}"
+        reason = f"missing: the input is a single {kind}; pass a list or dict with {wanted}"
         raise FlowInputError(name, missing[0], reason)
     return CallArguments((value,), {})
 
@@ -192,10 +192,10 @@ def _bind_keywords(name: str, parameters: Parameters, values: Mapping[Any, Any])
         return CallArguments((), values if type(values) is dict else dict(values))
     for key in values:
         if not isinstance(key, str):
-            raise FlowInputError(name, None, f"keyword names are strings, got {key!r}")
+            raise FlowInputError(name, None, f"keyword names must be strings, got {key!r}")
         if key not in known and not parameters.takes_any_keyword:
             wanted = ", ".join(sorted(known))
-            raise FlowInputError(name, key, f"no such parameter; there are: {wanted}")
+            raise FlowInputError(name, key, f"no such parameter; valid parameters: {wanted}")
     missing = _missing(parameters, values)
     if missing:
         raise FlowInputError(name, missing[0], "missing from the input")
@@ -213,7 +213,9 @@ def _place(name: str, parameters: Parameters, values: Mapping[str, Any]) -> Call
         if parameter not in values:
             late = [p for p in parameters.positional_only if p in values][len(positional) :]
             if late:
-                raise FlowInputError(name, parameter, f"needed, as {late[0]!r} after it is given")
+                raise FlowInputError(
+                    name, parameter, f"required, because the later parameter {late[0]!r} is given"
+                )
             break
         positional.append(values[parameter])
     rest = {key: item for key, item in values.items() if key not in parameters.positional_only}

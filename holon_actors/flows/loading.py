@@ -84,7 +84,7 @@ def _load(source: str) -> ModuleType:
         return _load_module(source)
     path = Path(source)
     if not path.is_file():
-        what = "is a folder, not a file" if path.is_dir() else "no such file"
+        what = "is a directory, not a file" if path.is_dir() else "no such file"
         raise FlowFileNotFound(source, what)
     return _import(source, name_module(path, is_flow_file=True), str(path.resolve()))
 
@@ -100,7 +100,7 @@ def _load_module(name: str) -> ModuleType:
         spec = None
     if spec is None:
         is_folder = name and Path(name).is_dir()
-        what = "is a folder, not a file" if is_folder else "no such file or module"
+        what = "is a directory, not a file" if is_folder else "no such file or module"
         raise FlowFileNotFound(name, what)
     return _import(name, name, spec.origin)
 

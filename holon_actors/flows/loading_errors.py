@@ -13,7 +13,7 @@ from holon_actors.util.wire_names import wire_named
 
 @wire_named("holon_actors.flows.loading_errors.FlowLoadError")
 class FlowLoadError(HolonError):
-    """A flow could not be loaded. Base class of the other errors here."""
+    """A flow could not be loaded. Base class of all loading errors."""
 
     kind: ClassVar[str] = "not-loadable"
 
@@ -32,7 +32,7 @@ class FlowFileNotFound(FlowLoadError, FileNotFoundError):
 
 @wire_named("holon_actors.flows.loading_errors.FlowSyntaxError")
 class FlowSyntaxError(FlowLoadError):
-    """The file is not valid Python. `line` is the number of the wrong line, or None."""
+    """The file is not valid Python. `line` is the number of the offending line, or None."""
 
     kind: ClassVar[str] = "not-python"
 
@@ -45,8 +45,8 @@ class FlowSyntaxError(FlowLoadError):
 @wire_named("holon_actors.flows.loading_errors.FlowImportError")
 class FlowImportError(FlowLoadError, ImportError):
     """The file raised an error while it was imported. The error is the cause; `line` is the line of
-    the file where it happened, or None. `inner` is the place in a module that the file imports, if
-    that module raised it.
+    the file where it happened, or None. `inner` is the location in a module that the file imports,
+    if that module raised it.
     """
 
     kind: ClassVar[str] = "raised-on-import"
@@ -80,7 +80,7 @@ class AmbiguousFlow(FlowLoadError, LookupError):
     def __init__(self, source: str, names: tuple[str, ...]) -> None:
         self.names = names
         listed = ", ".join(names)
-        super().__init__(source, f"several flows, name one as {source}:NAME: {listed}")
+        super().__init__(source, f"defines several flows; select one with {source}:NAME: {listed}")
 
 
 @wire_named("holon_actors.flows.loading_errors.FlowNotFound")
@@ -95,5 +95,5 @@ class FlowNotFound(FlowLoadError, LookupError):
         self.name = name
         self.names = names
         hint = f"; did you mean {close!r}?" if close else ""
-        there = f"there are: {', '.join(names)}" if names else "it defines none"
+        there = f"available flows: {', '.join(names)}" if names else "it defines none"
         super().__init__(source, f"{what} {name!r}{hint} ({there})")

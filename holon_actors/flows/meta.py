@@ -40,7 +40,7 @@ class FlowMeta:
         for fact, (fits, wanted) in _FACTS.items():
             value = getattr(self, fact)
             if not fits(value):
-                raise ConfigError(f"flow({fact}=...): expected {wanted}, got {value!r}")
+                raise ConfigError(f"flow({fact}={value!r}): expected {wanted}")
         object.__setattr__(self, "tags", tuple(self.tags))
 
 
@@ -60,8 +60,8 @@ _FACTS: dict[str, tuple[Callable[[Any], bool], str]] = {
     "description": (lambda value: isinstance(value, str), "a string"),
     "tags": (_are_strings, "a list of strings"),
     "version": (lambda value: value is None or isinstance(value, str), "a string"),
-    "pure": (_is_bool, "true or false"),
+    "pure": (_is_bool, "True or False"),
     "isolation": (lambda value: value in ISOLATIONS, f"one of {', '.join(ISOLATIONS)}"),
-    "idempotent": (_is_bool, "true or false"),
-    "at_most_once": (_is_bool, "true or false"),
+    "idempotent": (_is_bool, "True or False"),
+    "at_most_once": (_is_bool, "True or False"),
 }

@@ -1,7 +1,7 @@
 """Running flows: the engine, its limits, and its errors.
 
-The module that defines a name is loaded when the name is first used: a worker process imports this
-package and needs next to none of it.
+Names are loaded on first use, because each worker process imports this package and needs very
+little of it.
 """
 
 from typing import TYPE_CHECKING

@@ -27,9 +27,9 @@ from holon_actors.interprocess.module_places import with_places
 __all__ = ["ADVICE", "dumps_flow", "dumps_value"]
 
 ADVICE = (
-    "In worker processes, plain pickle and multiprocessing know the functions and classes of a"
-    ' script only if it starts its work below `if __name__ == "__main__"`. They know those of'
-    " imported modules anyway."
+    "In worker processes, plain pickle and multiprocessing can find a script's functions and"
+    ' classes only if the script starts its work under `if __name__ == "__main__"`. Imported'
+    " modules are not affected."
 )
 
 _GUARD = re.compile(rb"""^if\b.*\b__name__\b.*["']__main__["']""", re.MULTILINE)

@@ -66,14 +66,15 @@ class Engine:
 
     Args:
         max_concurrency: the number of slots; each running flow occupies one.
-        queue_size: the number of executions that may wait for a slot; one more is rejected.
-        resource_limits: limits for memory and processor time; by default there are none.
+        queue_size: the number of executions that may wait for a slot; further submissions are
+            rejected.
+        resource_limits: limits for memory and CPU time; by default there are none.
         error_recovery: when and how often failed flows are retried; by default never.
         rate_limit: how often flows may start; by default as often as slots are free.
-        isolation: where flows run that do not say so: "inline", "loop", "thread", "process" or
-            "auto".
+        isolation: where a flow runs unless it sets its own isolation: "inline", "loop", "thread",
+            "process" or "auto".
         ageing: the seconds of waiting that count as much as one level of priority.
-        kill_grace: the seconds between TERM and KILL when a worker process has to end.
+        kill_grace: the seconds between TERM and KILL when the engine stops a worker process.
         name: the engine's name in errors, logs and the ids of executions.
         system: the `ActorSystem` for the engine's actors; by default the engine starts its own.
         rng: the random source for the jitter of retries.
@@ -128,7 +129,9 @@ class Engine:
 
     @property
     def state(self) -> Literal["new", "starting", "running", "draining", "closed"]:
-        """Where the engine is in its life cycle. It accepts executions while it is "running"."""
+        """The engine's lifecycle state. The engine accepts executions while the state is
+        "running".
+        """
         return self._state
 
     async def __aenter__(self) -> Self:
@@ -146,7 +149,7 @@ class Engine:
             await self.shutdown(timeout=None if kind is None else 0.0)
 
     async def start(self) -> None:
-        """Start the actors. Raises `EngineClosed` if the engine was started before."""
+        """Start the actors. Raises `EngineClosed` if the engine has already been started."""
         if self._state != "new":
             raise EngineClosed(self.name, self._state)
         self._state = "starting"
@@ -205,12 +208,13 @@ class Engine:
         self._engine_state.wake()
 
     async def shutdown(self, timeout: float | None = 10.0) -> EngineStats:
-        """Reject new work, wait up to `timeout` seconds for accepted work (None: without limit),
-        cancel the rest, and end all actors, threads and worker processes.
+        """Shut down gracefully: reject new work, wait up to `timeout` seconds for accepted work
+        (None: without limit), cancel the rest, and stop all actors, threads and worker processes.
 
-        A thread that is stuck in a flow cannot be stopped: it goes on, and the returned statistics
-        count it as `abandoned`. A second call waits for the first. If the caller is cancelled, the
-        remaining work is cancelled at once; actors and processes still end in order.
+        A thread that is stuck in a flow cannot be stopped: it keeps running, and the returned
+        statistics count it as `abandoned`. A second call waits for the first. If the caller is
+        cancelled, the remaining work is cancelled immediately; actors and processes still stop
+        cleanly.
 
         Raises `EngineClosed` if the engine has not been started, and `WrongThread` outside of its
         event loop.
@@ -252,7 +256,7 @@ class Engine:
         return self.stats()
 
     def cancel_all(self) -> None:
-        """Cancel every execution that has not ended."""
+        """Cancel every execution that has not finished."""
         for execution in tuple(self._workload.live):
             execution.cancel()
 
@@ -312,15 +316,16 @@ class Engine:
                 the earlier deadline applies.
             priority: "low", "normal", "high" or an int (0 is normal). The priority rises with the
                 waiting time.
-            isolation: where the flow runs; by default as the flow says, or else as the engine says.
+            isolation: where the flow runs; defaults to the flow's setting, and then to the
+                engine's.
             trace: record a span for each node of the flow in `execution.trace`.
 
         A thread cannot be stopped. If a synchronous flow with isolation "thread" is cancelled or
-        exceeds its timeout, its caller continues at once, but the flow goes on and occupies its
-        slot until it returns; `execution.status` is then "abandoned", and `stats()` counts it as
-        such. Only with "process" can a flow be ended by force. A worker process gets a copy of the
-        flow as it was when it first ran there, with the values of its closure and, for flows of the
-        main script, of its global variables.
+        exceeds its timeout, its caller continues immediately, but the flow keeps running and
+        occupies its slot until it returns; `execution.status` is then "abandoned", and `stats()`
+        counts it as such. Only with "process" can a flow be killed. A worker process gets a copy of
+        the flow as it was when it first ran there, with the values of its closure and, for flows of
+        the main script, of its global variables.
 
         Raises `FlowInputError`, `EngineOverloaded` (with `.retry_after`), `EngineClosed`,
         `WrongThread`, `WrongIsolation`, `ConfigError`.
@@ -333,12 +338,13 @@ class Engine:
     def stream(
         self, flow: Flow[Any, Any], value: Any = None, **options: Any
     ) -> AsyncGenerator[Any, None]:
-        """Run a flow that is a generator, and yield its items as they come. `options` are those of
-        `submit`; a timeout is for the whole stream.
+        """Run a flow that is a generator, and yield its items as it produces them. `options` are
+        those of `submit`; a timeout applies to the whole stream.
 
-        The flow keeps its slot until it has ended or the stream is closed, as at the end of
-        `async with contextlib.aclosing(engine.stream(...)) as items`. A slow reader holds it up.
-        Raises the errors of `submit` and of the flow, and `FlowOutputError` without a generator.
+        The flow keeps its slot until it has finished or the stream is closed, as at the end of
+        `async with contextlib.aclosing(engine.stream(...)) as items`. A slow reader applies
+        backpressure to the flow. Raises the errors of `submit` and of the flow, and
+        `FlowOutputError` if the flow does not return a generator or a list.
         """
         return stream(partial(submit_stream, self, flow, value, **options))
 
@@ -399,7 +405,7 @@ class Engine:
             here = None
         if here is not self._loop:
             _ = self.system.loop  # raises `SystemNotRunning` in a forked process
-            raise WrongThread(self.name, "not on its event loop here; use submit_threadsafe()")
+            raise WrongThread(self.name, "called outside its event loop; use submit_threadsafe()")
 
 
 def _check_optional(name: str, value: object, kind: type) -> None:

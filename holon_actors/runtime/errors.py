@@ -52,20 +52,21 @@ class EngineClosed(EngineError, RuntimeError):
     """The engine does not accept work: it has not been started, or is shutting down or closed."""
 
     def __init__(self, engine: str, state: str) -> None:
-        super().__init__(f"{engine} takes no work: it is {state}")
+        super().__init__(f"{engine} does not accept work: it is {state}")
         self.engine = engine
         self.state = state
 
 
 @wire_named("holon_actors.runtime.errors.EngineOverloaded")
 class EngineOverloaded(EngineError):
-    """The queue is full and the flow was not accepted. Submit it again after `retry_after`
-    seconds. `by_rate` is true if flows wait for the engine's `rate_limit`, and not for each other.
+    """The queue is full and the flow was not accepted. Submit it again after `retry_after` seconds.
+    `by_rate` is true if the queue is waiting for the engine's `rate_limit` rather than for free
+    slots.
     """
 
     def __init__(self, queue_size: int, retry_after: float, *, by_rate: bool = False) -> None:
         super().__init__(
-            f"the queue is full ({queue_size} executions wait); retry after {retry_after:.2g} s"
+            f"the queue is full ({queue_size} executions queued); retry after {retry_after:.2g} s"
         )
         self.queue_size = queue_size
         self.retry_after = retry_after
@@ -99,7 +100,7 @@ class MemoryLimitExceeded(EngineError, MemoryError):
     """The flow needed more memory than its worker process may use. Sizes are in bytes."""
 
     def __init__(self, flow: str, limit_bytes: int, used_bytes: int | None = None) -> None:
-        used = "" if used_bytes is None else f" (it held {used_bytes:,} bytes)"
+        used = "" if used_bytes is None else f" (it used {used_bytes:,} bytes)"
         super().__init__(f"flow {flow!r} exceeded its memory limit of {limit_bytes:,} bytes{used}")
         self.flow = flow
         self.limit_bytes = limit_bytes
@@ -108,10 +109,10 @@ class MemoryLimitExceeded(EngineError, MemoryError):
 
 @wire_named("holon_actors.runtime.errors.CpuTimeExceeded")
 class CpuTimeExceeded(EngineError):
-    """The flow used more processor time than `limit_s`, the seconds allowed for one execution."""
+    """The flow used more CPU time than `limit_s`, the seconds allowed for one execution."""
 
     def __init__(self, flow: str, limit_s: float) -> None:
-        super().__init__(f"flow {flow!r} exceeded its limit of {limit_s:g} s of processor time")
+        super().__init__(f"flow {flow!r} exceeded its limit of {limit_s:g} s of CPU time")
         self.flow = flow
         self.limit_s = limit_s
 
@@ -119,8 +120,8 @@ class CpuTimeExceeded(EngineError):
 @wire_named("holon_actors.runtime.errors.FlowExited")
 class FlowExited(EngineError):
     """The flow called `sys.exit()`, or raised SystemExit or KeyboardInterrupt. Its caller gets this
-    error instead, as either of the two would end the whole program. Servers answer so too if the
-    flow raised CancelledError of its own.
+    error instead, as either of the two would exit the whole program. Servers also respond with this
+    error if the flow itself raised CancelledError.
 
     `code` is the exit code as given to `sys.exit()`; None for a KeyboardInterrupt. `__cause__` is
     the original exception.
@@ -143,7 +144,7 @@ class WorkerCrashed(EngineError, RuntimeError):
     def __init__(self, flow: str, pid: int, exit_code: int | None) -> None:
         self.signal = signal_name(exit_code)
         how = f"by {self.signal}" if self.signal else f"with exit status {exit_code}"
-        super().__init__(f"the worker process {pid} died {how} while it ran flow {flow!r}")
+        super().__init__(f"the worker process {pid} died {how} while running flow {flow!r}")
         self.flow = flow
         self.pid = pid
         self.exit_code = exit_code
@@ -151,7 +152,7 @@ class WorkerCrashed(EngineError, RuntimeError):
 
 @wire_named("holon_actors.runtime.errors.WorkerStartError")
 class WorkerStartError(EngineError, RuntimeError):
-    """A worker process could not be started, or ended before it was ready."""
+    """A worker process could not be started, or exited before it was ready."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"no worker process could be started: {reason}")
@@ -163,7 +164,7 @@ class ExecutorCrashed(EngineError, RuntimeError):
     """The executor actor failed or was killed while it ran the flow. It has been replaced."""
 
     def __init__(self, flow: str, executor: str, reason: str) -> None:
-        super().__init__(f"executor {executor} ended while it ran flow {flow!r}: {reason}")
+        super().__init__(f"executor {executor} stopped while running flow {flow!r}: {reason}")
         self.flow = flow
         self.executor = executor
         self.reason = reason
@@ -183,7 +184,7 @@ class WrongIsolation(EngineError, TypeError):
 @wire_named("holon_actors.runtime.errors.WrongThread")
 class WrongThread(EngineError, RuntimeError):
     """The engine was used in the wrong thread: outside of its event loop, or with a blocking call
-    on it.
+    on that loop.
     """
 
     def __init__(self, engine: str, reason: str) -> None:
@@ -202,7 +203,8 @@ class NotPicklable(EngineError, TypeError):
 
     def __init__(self, flow: str, type_name: str, reason: str) -> None:
         super().__init__(
-            f"the {self.what} of flow {flow!r} ({type_name}) cannot change processes: {reason}"
+            f"the {self.what} of flow {flow!r} ({type_name}) cannot be sent between processes: "
+            f"{reason}"
         )
         self.flow = flow
         self.type_name = type_name
@@ -232,7 +234,7 @@ class UnpicklableResult(NotPicklable):
 
 @wire_named("holon_actors.runtime.errors.RemoteFlowError")
 class RemoteFlowError(EngineError, RuntimeError):
-    """The flow raised an error in a worker process that cannot be rebuilt in this process.
+    """The flow raised an error in a worker process that cannot be deserialized in this process.
 
     `type_name`, `message` and `traceback` describe the original error.
     """

@@ -33,7 +33,7 @@ _set_result: Callable[[Any, Any], None] = asyncio.Future.set_result
 
 
 class Execution(asyncio.Future[T]):
-    """A flow that an engine runs, and its outcome. Made by `Engine.submit`.
+    """A flow that an engine runs, and its outcome. Created by `Engine.submit`.
 
     `await execution` returns the flow's result or raises its error, `ExecutionTimeout`, or
     `CancelledError`.
@@ -157,7 +157,7 @@ class Execution(asyncio.Future[T]):
     def cancel(self, msg: Any | None = None) -> bool:
         """Cancel the execution. A running flow is stopped, as far as its isolation allows.
 
-        Returns False if the execution has already ended.
+        Returns False if the execution has already finished.
         """
         if self.done():
             return False

@@ -75,7 +75,7 @@ class Handle(concurrent.futures.Future[T]):
             return
         if threading.get_ident() == self._loop_thread:
             raise WrongThread(
-                self._workload.name, "blocking here would stop the loop that has to do the work"
+                self._workload.name, "waiting here would block the event loop that runs the flow"
             )
         release_loop()
         parent = current_execution.get()

@@ -51,15 +51,15 @@ class IsolationResolver:
         self._reported[flow] = None
         # Not a warning, as many programs only need the caller to continue.
         _log.info(
-            "engine %s: flow %r has a timeout and runs in a thread, which cannot be stopped: past"
-            ' the timeout it goes on and keeps its slot; isolation="process" ends it',
+            "engine %s: flow %r has a timeout and runs in a thread, which cannot be stopped: after"
+            ' the timeout it keeps running and holds its slot; use isolation="process" to kill it',
             self._engine,
             flow.meta.name,
         )
 
     def _find(self, flow: Flow[Any, Any], asked: str | None) -> str:
         if not isinstance(flow, Flow):
-            raise ConfigError(f"submit({flow!r}): expected a flow; make one with flow(...)")
+            raise ConfigError(f"submit({flow!r}): expected a flow; create one with flow(...)")
         if asked is not None:
             check_one_of("isolation", asked, ISOLATIONS)
         chosen = "auto"
@@ -69,7 +69,9 @@ class IsolationResolver:
         if chosen == "auto":
             chosen = "loop" if flow.is_async else "thread"
         if chosen == "inline" and flow.is_async:
-            raise WrongIsolation(flow.meta.name, "inline", "it is async, and inline cannot wait")
+            raise WrongIsolation(
+                flow.meta.name, "inline", "it is async, and an inline flow cannot await"
+            )
         if len(self._resolved) >= _REMEMBERED:
             self._resolved.clear()
         self._resolved[flow, asked] = chosen

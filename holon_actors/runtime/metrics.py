@@ -11,13 +11,13 @@ if TYPE_CHECKING:
 
 __all__ = ["METRICS", "read_engine"]
 
-SLOTS = Metric("holon_engine_slots", "gauge", "Flows that may run at a time.", ("engine",))
-RUNNING = Metric("holon_engine_running", "gauge", "Flows that run.", ("engine",))
-QUEUED = Metric("holon_engine_queued", "gauge", "Executions that wait for a slot.", ("engine",))
+SLOTS = Metric("holon_engine_slots", "gauge", "Maximum number of concurrent flows.", ("engine",))
+RUNNING = Metric("holon_engine_running", "gauge", "Flows that are running.", ("engine",))
+QUEUED = Metric("holon_engine_queued", "gauge", "Executions waiting for a slot.", ("engine",))
 ABANDONED = Metric(
     "holon_engine_abandoned",
     "gauge",
-    "Slots of flows that go on after a timeout or a cancellation.",
+    "Slots held by flows that keep running after a timeout or a cancellation.",
     ("engine",),
 )
 SUBMITTED = Metric(
@@ -26,10 +26,12 @@ SUBMITTED = Metric(
 ENDED = Metric(
     "holon_engine_executions_total",
     "counter",
-    "Executions that have ended, by their outcome.",
+    "Finished executions, by outcome.",
     ("engine", "outcome"),
 )
-RETRIES = Metric("holon_engine_retries_total", "counter", "Further attempts.", ("engine",))
+RETRIES = Metric(
+    "holon_engine_retries_total", "counter", "Retries of failed executions.", ("engine",)
+)
 CRASHES = Metric(
     "holon_engine_crashes_total",
     "counter",

@@ -21,7 +21,7 @@ _ALMOST_ONE = 1 - 1e-4
 @dataclass(frozen=True)
 class RateLimit:
     """At most `max_requests` starts per `interval` seconds on average, and at most `burst` starts
-    at once.
+    in a burst.
 
     `burst` defaults to `max_requests`. Raises `ConfigError` if a value is out of range.
     """

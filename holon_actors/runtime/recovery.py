@@ -52,11 +52,11 @@ _FAILS_AGAIN = (
 @wire_named("holon_actors.runtime.recovery.RetryBudget")
 @dataclass(frozen=True, kw_only=True)
 class RetryBudget:
-    """The number of retries that an engine may add to its load.
+    """A limit on the retries that an engine may add to its load.
 
     Within `window` seconds, the engine allows `ratio` retries for each started execution, and
     `per_second` retries per second in addition, so that an engine with few executions can retry
-    too. If a service fails that the flows call, higher values add more load to the service.
+    too. Higher values put more load on a downstream service while that service is failing.
     """
 
     ratio: float = 0.2
@@ -75,17 +75,17 @@ class RetryBudget:
 @wire_named("holon_actors.runtime.recovery.ErrorRecovery")
 @dataclass(frozen=True)
 class ErrorRecovery:
-    """Runs failed executions again, each at most `max_retries` times.
+    """Retries failed executions, each at most `max_retries` times.
 
     - `delay`: the seconds before the first retry. With `backoff` "exponential" the delay doubles
-      each time, with "linear" it grows by `delay`, and with "constant" it stays; `max_delay` is its
-      limit.
+      each time, with "linear" it grows by `delay`, and with "constant" it stays the same;
+      `max_delay` is its limit.
     - `jitter`: wait a random part of the delay (full jitter), so that executions that failed
-      together do not return together.
+      together do not retry together.
     - `retry_on`: an exception class, a tuple of classes, or a function of the error that returns
       True for a retry.
     - `budget`: the limit for the retries of the whole engine; None for no limit.
-    - `max_crashes`: a flow is not retried once this number of worker processes died while they ran
+    - `max_crashes`: a flow is not retried once this many worker processes have died while running
       it.
 
     Raises `ConfigError` if a value is out of range.
@@ -123,8 +123,9 @@ class ErrorRecovery:
         return wait_s * rng.random() if self.jitter else wait_s
 
     def covers(self, error: BaseException, attempts: int, crashes: int) -> bool:
-        """Return True if an execution may run again after `attempts` runs and the error `error`.
-        `crashes` is the number of worker processes that have died while running the execution.
+        """Return True if an execution may be retried after `attempts` attempts, the last of which
+        raised `error`. `crashes` is the number of worker processes that have died while running the
+        execution.
 
         The caller also has to check the budget.
         """

@@ -29,10 +29,10 @@ __all__ = ["ResourceGate", "ResourceLimits", "Usage", "UsageProbe"]
 class ResourceLimits:
     """Limits of one engine. None means no limit. Raises `ConfigError` if a value is out of range.
 
-    - `cpu`: the share of the processors available to this process, more than 0 and at most 1.
-    - `memory`: bytes, or text such as "512MB".
-    - `cpu_time`: the processor time that one execution in a worker process may use, in seconds or
-      as text such as "5s".
+    - `cpu`: the share of the CPUs available to this process, more than 0 and at most 1.
+    - `memory`: bytes, or a string such as "512MB".
+    - `cpu_time`: the CPU time that one execution in a worker process may use, in seconds or as a
+      string such as "5s".
     - `sample_interval`: the seconds between measurements; each can take some milliseconds.
     """
 

@@ -42,7 +42,7 @@ class LeaseInfo:
 @wire_named("holon_actors.runtime.stats.EngineStats")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EngineStats:
-    """The state of one engine at a moment. The counts are numbers of executions."""
+    """A snapshot of one engine's state. The counts are numbers of executions."""
 
     state: str  # "running", "draining" or "closed"
     max_concurrency: int

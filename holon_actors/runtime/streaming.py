@@ -117,7 +117,7 @@ class _Outlet:
 def _pump(streamed: Flow[Any, Any], value: Any, isolation: str, outlet: _Outlet) -> Flow[Any, None]:
     name = streamed.meta.name
     if isolation == "process":
-        raise WrongIsolation(name, "process", "a stream cannot leave the process")
+        raise WrongIsolation(name, "process", "a stream cannot be sent between processes")
     put = outlet.put
 
     async def on_the_loop() -> None:

@@ -43,7 +43,7 @@ class Span:
 
 
 class Trace:
-    """The spans of one execution, in the order in which they ended."""
+    """The spans of one execution, in the order in which they finished."""
 
     __slots__ = ("_above", "_seed", "_spans", "flow", "submitted_ns")
 

@@ -111,7 +111,7 @@ class WorkerProcess:
             hello = pickle.dumps(import_path())
             await asyncio.wait_for(worker._request(hello), _START_S)
         except WorkerDied as died:
-            raise WorkerStartError(f"it ended at once with {died}") from died
+            raise WorkerStartError(f"it exited during startup with {died}") from died
         except TimeoutError as error:
             worker.kill()
             raise WorkerStartError(f"it was not ready after {_START_S:g} s") from error

@@ -243,7 +243,7 @@ def _result(flow: str, reply: WorkerReply) -> Outcome:
     try:
         return True, unpack(reply.value)
     except Exception as error:  # noqa: BLE001  # user code may run, and raise anything, while unpickling
-        reason = f"it cannot be rebuilt here: {type(error).__name__}: {error}"
+        reason = f"it cannot be deserialized in this process: {type(error).__name__}: {error}"
         return False, UnpicklableResult(flow, "pickled", reason)
 
 
@@ -254,7 +254,7 @@ def _rebuilt(flow: str, pid: int, reply: WorkerReply) -> BaseException:
         try:
             return unpack_error(reply.value)
         except Exception as broken:  # noqa: BLE001  # as above; the description is used instead
-            annotate(error, f"the error cannot be rebuilt here: {type(broken).__name__}: {broken}")
+            annotate(error, f"the error cannot be deserialized: {type(broken).__name__}: {broken}")
     annotate(error, f"in worker process {pid}:\n{reply.traceback.rstrip()}")
     return error
 

@@ -39,7 +39,7 @@ _TURN = 64  # messages that an actor handles in one turn, at most
 @wire_named("holon_actors.tracer.SpanRecord")
 @dataclass(slots=True)  # not frozen, as one is made for each span, and that takes longer
 class SpanRecord:
-    """A span that has ended. Times are seconds since 1970."""
+    """A finished span. Times are seconds since the Unix epoch."""
 
     trace_id: str
     span_id: str

@@ -1,5 +1,5 @@
-"""Tests for concurrent programs and whole clusters: deterministic simulation from a seed, a search
-through many seeds, and a check of the answers that clients got.
+"""Testing of concurrent programs and whole clusters: deterministic simulation from a seed,
+exploration of many seeds, and linearizability checking.
 
 `Simulation` runs one scenario, `explore` runs it under many seeds, `simulated` does so in pytest,
 and `check_linearizable` checks a history of calls. The modules `strategies` and `stateful` have

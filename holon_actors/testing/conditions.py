@@ -22,9 +22,9 @@ async def eventually(
     """Wait until `predicate()` returns a true value, and return that value.
 
     Args:
-        predicate: A function, plain or async. An `AssertionError` that it raises counts as false.
+        predicate: A function, sync or async. An `AssertionError` that it raises counts as false.
         within: The time limit in seconds of the event loop's clock.
-        every: The seconds between two calls. The first call is made at once.
+        every: The seconds between two calls. The first call is made immediately.
 
     Raises `NotInTime` at the time limit.
     """

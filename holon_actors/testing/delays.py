@@ -38,8 +38,8 @@ class Constant:
 @wire_named("holon_actors.testing.delays.Uniform")
 @dataclass(frozen=True)
 class Uniform:
-    """A delay from `low_s` to `high_s` seconds, all equally likely. Raises `ConfigError` if `low_s`
-    is negative or above `high_s`.
+    """A delay from `low_s` to `high_s` seconds, uniformly distributed. Raises `ConfigError` if
+    `low_s` is negative or above `high_s`.
     """
 
     low_s: float
@@ -62,8 +62,8 @@ class Uniform:
 @wire_named("holon_actors.testing.delays.Exponential")
 @dataclass(frozen=True)
 class Exponential:
-    """A delay of `low_s` seconds and an exponentially distributed part with the mean `mean_s`: most
-    delays are short, a few are long.
+    """A delay of `low_s` seconds plus an exponentially distributed part with the mean `mean_s`:
+    most delays are short, a few are long.
 
     The distributed part is at most about 11 times its mean. Raises `ConfigError` for negative or
     infinite values.
@@ -77,7 +77,7 @@ class Exponential:
         _check("Exponential(low_s)", self.low_s)
 
     def draw_ns(self, stream: Stream, label: str) -> int:
-        """Return a random delay in virtual nanoseconds. The random part is a whole number of
+        """Return a random delay in virtual nanoseconds. The random part is rounded to
         microseconds.
         """
         part = stream.draw(label, _STEPS) / _STEPS

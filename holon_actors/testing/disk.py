@@ -33,7 +33,7 @@ DiskTrace = Callable[[str, str, str], None]
 
 
 class SimDisk:
-    """The disk of a node, a `holon_actors.storage.Disk`; use that of `Simulation.disk`.
+    """The disk of a node, a `holon_actors.storage.Disk`; get it from `Simulation.disk`.
 
     All operations raise `StorageError`, and `StorageClosed` after `close`.
 
@@ -90,7 +90,7 @@ class SimDisk:
         return sorted(self._state.names)
 
     def remove(self, name: str) -> None:
-        """Remove a file. Programs can still use it where it is open. Raises `FileMissing`."""
+        """Remove a file. Open handles remain usable. Raises `FileMissing`."""
         path = self._path(name, "remove")
         self._device.check("remove", path)
         self._state.rename(name, None, self._existing(name, path, "remove"))
@@ -111,8 +111,8 @@ class SimDisk:
         return self._names_sync.wait()
 
     def offload(self, work: Callable[[], T], *, background: bool = False) -> asyncio.Future[T]:
-        """Run `work()` after a drawn time of less than 10 virtual ms. The future gets its result or
-        its error.
+        """Run `work()` after a random delay of less than 10 virtual ms. The future gets its result
+        or its error.
         """
         self._must_be_open("offload")
         loop = asyncio.get_running_loop()
@@ -168,13 +168,13 @@ class SimDisk:
             self._report("lost", f"unsynced changes: {lost}")
 
     def fail_next(self, verb: str, times: int = 1) -> None:
-        """Let the next `times` uses of an operation fail, such as "sync" or "write". Raises
+        """Make the next `times` uses of an operation fail, such as "sync" or "write". Raises
         `ConfigError` for an unknown operation.
         """
         self._device.fail_next(verb, times)
 
     def corrupt(self, name: str, offset: int, bit: int = 0) -> None:
-        """Flip bit `bit` of the byte at `offset` of a file, for good. Raises `FileMissing`."""
+        """Flip bit `bit` of the byte at `offset` of a file, permanently. Raises `FileMissing`."""
         path = self._path(name, "corrupt")
         self._existing(name, path, "corrupt").flip(offset, bit)
         self._report("corrupted", f"{path} at {offset}")

@@ -48,7 +48,7 @@ class InvalidHistory(HolonError, ValueError):
 
 @wire_named("holon_actors.testing.errors.UnknownCall")
 class UnknownCall(HolonError, ValueError):
-    """A call that the model does not know: correct the call, or use another model.
+    """A call that the model does not support: correct the call, or use another model.
 
     Attributes: `model` (its name), `call`, and `known`, the calls of the model.
     """
@@ -57,7 +57,7 @@ class UnknownCall(HolonError, ValueError):
         self.model = model
         self.call = call
         self.known = known
-        super().__init__(f"{model} does not know the call {call!r}; it knows {known}")
+        super().__init__(f"{model} does not support the call {call!r}; it supports {known}")
 
 
 @wire_named("holon_actors.testing.errors.TapeMismatch")
@@ -82,7 +82,7 @@ class TapeMismatch(HolonError, RuntimeError):
 
 @wire_named("holon_actors.testing.errors.TapeMalformed")
 class TapeMalformed(HolonError, ValueError):
-    """A text that is not a tape: correct or discard it. Attribute: `reason`."""
+    """A string that is not a valid tape: correct or discard it. Attribute: `reason`."""
 
     def __init__(self, reason: str) -> None:
         self.reason = reason
@@ -106,11 +106,11 @@ class SimulationDeadlock(HolonError, RuntimeError):
 
 @wire_named("holon_actors.testing.errors.StepLimitReached")
 class StepLimitReached(HolonError, RuntimeError):
-    """The run did not end within the limit of steps: look for an endless loop, or raise
+    """The run did not finish within the limit of steps: look for an endless loop, or raise
     `steps_max`.
 
     Attributes: `steps`, the limit; `time_s`, virtual seconds; `standing_steps`, the number of steps
-    since virtual time last moved; and `ready`, the labels of some of the next callbacks.
+    since virtual time last advanced; and `ready`, the labels of some of the next callbacks.
     """
 
     def __init__(
@@ -121,14 +121,14 @@ class StepLimitReached(HolonError, RuntimeError):
         self.standing_steps = standing_steps
         self.ready = tuple(ready)
         super().__init__(
-            f"not done after {steps} steps, at {time_s:g} s of virtual time, where it has made "
-            f"the last {standing_steps}; next: {', '.join(self.ready) or 'a timer'}"
+            f"not done after {steps} steps, at {time_s:g} s of virtual time, which has not "
+            f"advanced for {standing_steps} steps; next: {', '.join(self.ready) or 'a timer'}"
         )
 
 
 @wire_named("holon_actors.testing.errors.TimeLimitReached")
 class TimeLimitReached(HolonError, RuntimeError):
-    """The run did not end in time: look at what each task waits for, or raise `time_max`.
+    """The run did not finish in time: look at what each task waits for, or raise `time_max`.
 
     Attributes: `limit_s`, virtual seconds, and `waiting`, a line for each unfinished task.
     """
@@ -145,14 +145,14 @@ class SimulationNotRunning(HolonError, RuntimeError):
     """An operation that needs a running simulation: use it in the scenario."""
 
     def __init__(self) -> None:
-        super().__init__("the simulation is not running: do this in the scenario given to run()")
+        super().__init__("the simulation is not running: do this in the scenario passed to run()")
 
 
 @wire_named("holon_actors.testing.errors.ExpectationFailed")
 class ExpectationFailed(HolonError, AssertionError):
     """A probe received a different message than expected, or none.
 
-    Attributes: `wanted` (None if no message was expected), `found` (None if no message came) and
+    Attributes: `wanted` (None if no message was expected), `found` (None if no message arrived) and
     `within`, seconds.
     """
 
@@ -160,7 +160,7 @@ class ExpectationFailed(HolonError, AssertionError):
         self.wanted = wanted
         self.found = found
         self.within = within
-        came = f"{found} came" if found else f"nothing came within {within:g} s"
+        came = f"{found} came" if found else f"nothing arrived within {within:g} s"
         super().__init__(f"expected {wanted or f'nothing for {within:g} s'}, but {came}")
 
 
@@ -178,8 +178,8 @@ class NotInTime(HolonError, AssertionError):
 
 @wire_named("holon_actors.testing.errors.NotDeterministic")
 class NotDeterministic(HolonError, RuntimeError):
-    """Two runs of one seed differ: look for a clock, a random source or an order of a set that the
-    simulation does not control.
+    """Two runs of one seed differ: look for a clock, a random source or a set's iteration order
+    that the simulation does not control.
 
     Attributes: `seed`, and `difference`, the first difference between the runs.
     """
@@ -192,19 +192,19 @@ class NotDeterministic(HolonError, RuntimeError):
 
 @wire_named("holon_actors.testing.errors.LivenessFailed")
 class LivenessFailed(HolonError, AssertionError):
-    """The liveness check did not succeed in time after all faults had ended. Attribute: `within`,
+    """The liveness check did not succeed in time after all faults were healed. Attribute: `within`,
     virtual seconds.
     """
 
     def __init__(self, within: float) -> None:
         self.within = within
-        super().__init__(f"no progress within {within:g} s after all faults had ended")
+        super().__init__(f"no progress within {within:g} s after all faults were healed")
 
 
 @wire_named("holon_actors.testing.errors.AskCycle")
 class AskCycle(HolonError, RuntimeError):
-    """Actors wait for one another in a circle, each in its handler: let one of the actors use
-    `tell`, or receive the answer as a message.
+    """Actors are waiting for each other in a cycle, each in its handler: let one of the actors use
+    `tell`, or receive the reply as a message.
 
     Attribute: `steps`, for each of the actors a triple of asking actor, asked actor and type of the
     message.
@@ -213,7 +213,7 @@ class AskCycle(HolonError, RuntimeError):
     def __init__(self, steps: Sequence[tuple[str, str, str]]) -> None:
         self.steps = tuple(steps)
         lines = "".join(f"\n  {who} asks {whom} {what}" for who, whom, what in self.steps)
-        super().__init__(f"actors wait for one another in a circle:{lines}")
+        super().__init__(f"actors are waiting for each other in a cycle:{lines}")
 
 
 @wire_named("holon_actors.testing.errors.UnknownNode")
@@ -226,7 +226,7 @@ class UnknownNode(HolonError, LookupError):
     def __init__(self, name: str, known: Sequence[str]) -> None:
         self.name = name
         self.known = tuple(known)
-        super().__init__(f"no node {name!r}; there are {', '.join(self.known) or 'none'}")
+        super().__init__(f"no node {name!r}; known nodes: {', '.join(self.known) or 'none'}")
 
 
 @wire_named("holon_actors.testing.errors.InvariantBroken")
@@ -236,7 +236,7 @@ class InvariantBroken(HolonError, AssertionError):
     def __init__(self, text: str, time_s: float) -> None:
         self.text = text
         self.time_s = time_s
-        super().__init__(f"at {time_s:g} s no longer true: {text}")
+        super().__init__(f"invariant violated at {time_s:g} s: {text}")
 
 
 @wire_named("holon_actors.testing.errors.RealWorldRefused")
@@ -244,7 +244,7 @@ class RealWorldRefused(HolonError, RuntimeError):
     """The program used something outside of the simulation, such as a socket or a thread: use the
     replacement that the message names.
 
-    Attributes: `operation`, the refused call, and `instead`, its replacement.
+    Attributes: `operation`, the rejected call, and `instead`, its replacement.
     """
 
     def __init__(self, operation: str, instead: str) -> None:

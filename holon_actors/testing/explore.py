@@ -45,7 +45,7 @@ class Exploration:
 
     Attributes:
         runs: The number of runs.
-        complete: True if these were all possible runs. Only "exhaustive" can find this out.
+        complete: True if these were all possible runs. Only "exhaustive" can determine this.
         virtual_s: The virtual seconds of all runs together.
     """
 
@@ -78,18 +78,19 @@ def explore(
             the first one given) with all orders of callbacks, the simplest first: at most `seeds`
             runs, or 1000 if seeds are listed.
         faults: A `FaultPlan`, or a `Swarm` that draws a new plan for each seed.
-        liveness: Awaited as `liveness(sim)` after the scenario, when all faults have ended. It must
-            succeed within `within` virtual seconds, otherwise the run fails with `LivenessFailed`.
+        liveness: Awaited as `liveness(sim)` after the scenario, when all faults have been healed.
+            It must succeed within `within` virtual seconds, otherwise the run fails with
+            `LivenessFailed`.
         within: The time limit of `liveness`, in virtual seconds.
         shrink_s: The real seconds that may be used to shrink a failing run. 0: do not shrink.
         check_determinism: Run the first seed twice, and raise `NotDeterministic` if the runs
             differ.
-        artifacts: A folder for the full traces of a failure.
-        again: A command that repeats a run, with `{seed}` in the place of the seed. It is shown
-            with a failure.
+        artifacts: A directory for the full traces of a failure.
+        again: A command that repeats a run, with `{seed}` in place of the seed. It is shown with a
+            failure.
         **options: Further options of `Simulation`.
 
-    Raises `ConfigError` for bad options, and if an event loop is running in this thread.
+    Raises `ConfigError` for invalid options, and if an event loop is running in this thread.
     """
     refuse_running_loop()
     name = getattr(scenario, "__name__", "scenario")
@@ -109,7 +110,7 @@ def explore(
 
 
 def lively(scenario: Scenario[Any], check: Liveness, within: float = 60.0) -> Scenario[Any]:
-    """Return a scenario that runs `scenario`, ends all faults, and then awaits `check(sim)`.
+    """Return a scenario that runs `scenario`, heals all faults, and then awaits `check(sim)`.
 
     The new scenario raises `LivenessFailed` if the check takes longer than `within` virtual
     seconds.

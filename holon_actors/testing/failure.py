@@ -74,7 +74,7 @@ class SimulationFailure(HolonError, AssertionError):
         self.__cause__ = run.error
 
     def write(self, folder: str | Path) -> list[Path]:
-        """Write traces, Mermaid diagrams and tapes in full into a folder, which is created if
+        """Write traces, Mermaid diagrams and tapes in full into a directory, which is created if
         needed. Returns the paths of the files.
         """
         target = Path(folder)
@@ -102,7 +102,7 @@ def _text(failure: SimulationFailure) -> str:
         f"run it again: {failure.again or failure.replay}",
     ]
     if shown.faults is not None:
-        parts.append(f"faults{' that are needed' if failure.shrunk else ''}: {shown.faults!r}")
+        parts.append(f"{'required ' if failure.shrunk else ''}faults: {shown.faults!r}")
     if failure.shrunk is not None:
         parts.append(_shrunk_text(failure, failure.shrunk))
     trace = shown.trace.of_program()
@@ -112,7 +112,7 @@ def _text(failure: SimulationFailure) -> str:
 
 
 def _ordinal(runs: int) -> str:
-    return "the first run" if runs == 1 else f"after {runs - 1} runs that did not"
+    return "on the first run" if runs == 1 else f"after {runs - 1} passing runs"
 
 
 def _named(error: BaseException) -> str:
@@ -122,10 +122,8 @@ def _named(error: BaseException) -> str:
 
 def _shrunk_text(failure: SimulationFailure, shrunk: Run) -> str:
     events = f"{len(shrunk.trace)} events instead of {len(failure.trace)}"
-    nonzero = (
-        f"{_nonzero(shrunk.tape)} choices out of the ordinary instead of {_nonzero(failure.tape)}"
-    )
-    lines = [f"made plainer: {events}, {nonzero}"]
+    nonzero = f"{_nonzero(shrunk.tape)} nonzero choices instead of {_nonzero(failure.tape)}"
+    lines = [f"shrunk to: {events}, {nonzero}"]
     choices = [
         f"{name} {label!r} -> {value} of {bound}"
         for name, draws in shrunk.tape.streams.items()
@@ -135,7 +133,7 @@ def _shrunk_text(failure: SimulationFailure, shrunk: Run) -> str:
     if 0 < len(choices) <= _CHOICES_SHOWN:
         lines.append(f"with the choices: {'; '.join(choices)}")
     if str(shrunk.error) != str(failure.error):
-        lines.append(f"its error: {_named(shrunk.error)}")
+        lines.append(f"error of the shrunk run: {_named(shrunk.error)}")
     return "\n".join(lines)
 
 

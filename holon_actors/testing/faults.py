@@ -67,15 +67,15 @@ class FaultPlan:
     Fields that end in `_every_s` are the mean time between two events of that kind (None: never),
     those that end in `_lasts_s` the mean duration; both are exponentially distributed. Times are
     virtual seconds, probabilities are from 0 to 1. Only nodes with a `start` are crashed and
-    paused. Raises `ConfigError` for bad values.
+    paused. Raises `ConfigError` for invalid values.
 
     Args:
-        delay: The time that frames need on every link. None: 0.1 to 1 ms.
+        delay: The latency of every link. None: 0.1 to 1 ms.
         loss: The probability that a send is lost.
         duplicate: The probability that a send arrives twice.
         reorder: The probability that later sends may overtake a send.
         late_s: The longest extra delay of duplicates and of sends that are overtaken.
-        reset_every_s: A connection breaks, and loses all frames on their way.
+        reset_every_s: A connection breaks, and loses all frames in flight.
         partition_every_s: Some nodes cannot reach some others. There is one partition at a time.
         partition_lasts_s: The duration of a partition.
         partition_kinds: The kinds to draw from: "isolate", "split", "one-way", "bridge" and "ring".
@@ -86,7 +86,7 @@ class FaultPlan:
         clog_lasts_s: The duration of such a phase.
         crash_every_s: A node crashes, and restarts with its durable data.
         crash_lasts_s: The time until the restart.
-        pause_every_s: A node stops, and continues as if nothing had happened.
+        pause_every_s: A node is suspended, and later continues as if nothing had happened.
         pause_lasts_s: The duration of a pause.
         skew_every_s: The clock of a node changes its speed, and may jump.
         skew_drift: The largest change of speed: 0.05 is 5 % faster or slower. Below 1.
@@ -167,7 +167,7 @@ class FaultPlan:
 
     @classmethod
     def lossy(cls) -> FaultPlan:
-        """Return a plan for a bad network between healthy nodes: long delays, lost, repeated and
+        """Return a plan for a bad network between healthy nodes: long delays, lost, duplicated and
         reordered frames, and broken connections.
         """
         return cls(delay=Exponential(0.01), loss=0.1, duplicate=0.1, reorder=0.1, reset_every_s=2.0)
@@ -198,7 +198,7 @@ class FaultPlan:
     def without(self, fault: str) -> FaultPlan:
         """Return the plan with one fault turned off. Raises `ConfigError` for an unknown fault."""
         if fault not in _FAULTS:
-            raise ConfigError(f"{fault!r} is no fault; there are {', '.join(_FAULTS)}")
+            raise ConfigError(f"{fault!r} is not a fault; expected one of {', '.join(_FAULTS)}")
         return replace(self, **{name: _DEFAULTS[name] for name in _FAULTS[fault]})
 
     # For the network and the disks
@@ -249,7 +249,7 @@ _HALVINGS = 5  # strengths from 1 down to 1/16 of the worst
 @wire_named("holon_actors.testing.faults.Swarm")
 @dataclass(frozen=True, kw_only=True)
 class Swarm:
-    """A source of random fault plans, made by `FaultPlan.swarm`. `worst` is the plan with all
+    """A source of random fault plans, created by `FaultPlan.swarm`. `worst` is the plan with all
     faults at their strongest.
     """
 

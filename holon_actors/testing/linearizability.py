@@ -46,23 +46,23 @@ class Model(Protocol[S]):
         ...
 
     def apply(self, state: S, call: Any) -> tuple[S, Any]:
-        """Return the state after `call`, and the answer. Must not change `state`."""
+        """Return the state after `call`, and the call's result. Must not change `state`."""
         ...
 
 
 @wire_named("holon_actors.testing.linearizability.Verdict")
 @dataclass(frozen=True)
 class Verdict:
-    """The result of a check, true if the history is linearizable.
+    """The result of a check, which is truthy if the history is linearizable.
 
     Attributes:
-        linearizable: True if some order of calls explains all answers.
-        explanation: The result in words.
+        linearizable: True if some order of calls explains all results.
+        explanation: A human-readable explanation.
         linearization: An order of calls that explains the history, with only those pending calls
             that must have happened. If the history is not linearizable: an order of the calls that
-            ended before `impossible`, in the same partition.
-        impossible: The first operation, by end, whose answer no order can explain, whatever the
-            calls in flight at that moment will answer. None if the history is linearizable.
+            finished before `impossible`, in the same partition.
+        impossible: The first operation, by end time, whose result no order can explain, whatever
+            the calls in flight at that moment return. None if the history is linearizable.
     """
 
     linearizable: bool
@@ -84,7 +84,7 @@ def check_linearizable(history: Iterable[Operation], model: Model[Any]) -> Verdi
     the history, within each partition.
 
     Raises `InvalidHistory` if an operation ends before it starts, overlaps another one of the same
-    client, or is in the history twice. Errors of the model are passed on.
+    client, or is in the history twice. Errors of the model propagate.
     """
     operations = list(history)
     OperationHistory(operations)  # checks the whole history, as a client may use many partitions
@@ -112,7 +112,7 @@ def _parts(operations: list[Operation], model: Model[Any]) -> Iterable[list[Oper
 
 def _explained(searches: list[Search]) -> Verdict:
     order = _merged([search.explain_all() for search in searches])
-    return Verdict(True, f"one order explains all answers, with {len(order)} calls", order)
+    return Verdict(True, f"one order explains all results, with {len(order)} calls", order)
 
 
 def _merged(orders: list[list[Operation]]) -> tuple[Operation, ...]:
@@ -128,8 +128,8 @@ def _merged(orders: list[list[Operation]]) -> tuple[Operation, ...]:
 def _refuted(operation: Operation, failed: int, search: Search) -> Verdict:
     order, answer = search.explain_before(failed)
     text = (
-        f"no order of calls explains {operation}: what ended before it in its partition "
-        f"({failed} calls) can be explained, and one such order has it answer {answer!r}"
+        f"no order of calls explains {operation}: the {failed} calls that finished before it in "
+        f"its partition can be explained, and in one such order it returns {answer!r}"
     )
     if order:
         text += "; that order ends with " + ", ".join(str(op) for op in order[-5:])

@@ -1,6 +1,6 @@
 """Models of common objects, for `check_linearizable`.
 
-A call is a tuple of a name and arguments. Each class lists its calls and their answers; any other
+A call is a tuple of a name and arguments. Each class lists its calls and their results; any other
 call raises `UnknownCall`. States are immutable. Your own models need no base class, only the
 methods of `Model`.
 """
@@ -16,7 +16,7 @@ __all__ = ["Counter", "FifoQueue", "KeyValue", "Lock", "Register"]
 
 
 class Register:
-    """A single value. Its calls and answers:
+    """A single value. Its calls and results:
 
     - `("read",)`: the value;
     - `("write", value)`: None;
@@ -33,7 +33,7 @@ class Register:
         return self._value
 
     def apply(self, state: Any, call: Any) -> tuple[Any, Any]:
-        """Return the value after `call`, and the answer. Raises `UnknownCall`."""
+        """Return the value after `call`, and the call's result. Raises `UnknownCall`."""
         match call:
             case ("read",):
                 return state, state
@@ -46,7 +46,7 @@ class Register:
 
 class KeyValue:
     """A map from keys to values. Each key is checked alone, and a missing key reads as None. Its
-    calls and answers:
+    calls and results:
 
     - `("get", key)`: the value;
     - `("put", key, value)`: None;
@@ -71,7 +71,7 @@ class KeyValue:
         raise self._unknown(call)
 
     def apply(self, state: tuple[tuple[Any, Any], ...], call: Any) -> tuple[Any, Any]:
-        """Return the items after `call`, and the answer. Raises `UnknownCall`."""
+        """Return the items after `call`, and the call's result. Raises `UnknownCall`."""
         match call:
             case ("get", key):
                 return state, _value(state, key)
@@ -101,7 +101,7 @@ def _changed(items: tuple[tuple[Any, Any], ...], changed: Any, value: Any) -> tu
 
 
 class Counter:
-    """A number, `value` at first. Its calls and answers:
+    """A number, initially `value`. Its calls and results:
 
     - `("read",)`: the number;
     - `("add", amount)`: the number after the addition.
@@ -115,7 +115,7 @@ class Counter:
         return self._value
 
     def apply(self, state: float, call: Any) -> tuple[float, Any]:
-        """Return the number after `call`, and the answer. Raises `UnknownCall`."""
+        """Return the number after `call`, and the call's result. Raises `UnknownCall`."""
         match call:
             case ("read",):
                 return state, state
@@ -125,12 +125,12 @@ class Counter:
 
 
 class Lock:
-    """A mutex that is not reentrant, and free at first. Its calls and answers:
+    """A mutex that is not reentrant, and initially free. Its calls and results:
 
     - `("acquire", owner)`: True if the lock was free. It then belongs to `owner`.
     - `("release", owner)`: True if the lock belonged to `owner`. It is then free.
 
-    Record an `acquire` that waits until the lock is free as a call with the answer True.
+    Record an `acquire` that waits until the lock is free as a call with the result True.
     """
 
     def initial(self) -> tuple[Any, ...]:
@@ -140,7 +140,7 @@ class Lock:
         return ()
 
     def apply(self, state: tuple[Any, ...], call: Any) -> tuple[tuple[Any, ...], Any]:
-        """Return the state after `call`, and the answer. Raises `UnknownCall`."""
+        """Return the state after `call`, and the call's result. Raises `UnknownCall`."""
         match call:
             case ("acquire", owner):
                 return (state, False) if state else ((owner,), True)
@@ -150,7 +150,7 @@ class Lock:
 
 
 class FifoQueue:
-    """An unbounded queue, with `items` at first. Its calls and answers:
+    """An unbounded queue, which initially holds `items`. Its calls and results:
 
     - `("put", item)`: None;
     - `("get",)`: the oldest item, which is removed, or None if the queue is empty.
@@ -167,7 +167,7 @@ class FifoQueue:
         return self._items
 
     def apply(self, state: tuple[Any, ...], call: Any) -> tuple[tuple[Any, ...], Any]:
-        """Return the items after `call`, and the answer. Raises `UnknownCall`."""
+        """Return the items after `call`, and the call's result. Raises `UnknownCall`."""
         match call:
             case ("put", item):
                 return (*state, item), None

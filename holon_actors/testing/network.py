@@ -41,7 +41,7 @@ _SELF = LinkProfile(delay=Constant(0), capacity=1_000_000)
 
 
 class SimNetwork:
-    """The network between the nodes of one simulation; use that of `Simulation.network`.
+    """The network between the nodes of one simulation; get it from `Simulation.network`.
 
     Nodes are given by name. Methods with two nodes `a` and `b` affect both directions; with
     `one_way=True` only what `a` sends to `b`. Those methods raise `ConfigError` if `a` and `b` are
@@ -85,7 +85,7 @@ class SimNetwork:
         return transport
 
     def crash(self, node: str) -> None:
-        """Close all transports of a node. Frames on their way to the node are lost; frames from the
+        """Close all transports of a node. Frames in flight to the node are lost; frames from the
         node still arrive.
         """
         for transport in list(self._transports.get(node, ())):
@@ -104,8 +104,8 @@ class SimNetwork:
         self._report("partitioned", "", "", " | ".join(", ".join(group) for group in named))
 
     def partition_one_way(self, from_: Iterable[str], to: Iterable[str]) -> None:
-        """Lose all that the nodes `from_` send to the nodes `to`. The opposite direction is not
-        changed.
+        """Drop everything that the nodes `from_` send to the nodes `to`. The opposite direction is
+        not changed.
         """
         senders, receivers = _names(from_), _names(to)
         self._reach.block(senders, receivers)
@@ -123,7 +123,7 @@ class SimNetwork:
         named = [_names(left), _names(right)]
         between = _names(middle)
         if set(between) & {*named[0], *named[1]}:
-            raise ConfigError(f"the middle of a bridge is on one of its sides: {between}")
+            raise ConfigError(f"the middle of a bridge must not be on one of its sides: {between}")
         self._reach.separate(named)
         sides = [", ".join(side) for side in (named[0], between, named[1])]
         self._report("partitioned", "", "", " - ".join(sides))
@@ -137,7 +137,7 @@ class SimNetwork:
         self._report("partitioned", "", "", f"ring of {', '.join(named)}")
 
     def cut(self, a: str, b: str, *, one_way: bool = False) -> None:
-        """Lose all frames between two nodes."""
+        """Drop all frames between two nodes."""
         self._reach.block([a], [b])
         if not one_way:
             self._reach.block([b], [a])
@@ -156,7 +156,7 @@ class SimNetwork:
         least 0.
         """
         if factor <= 0 or extra_s < 0:
-            raise ConfigError(f"slow({factor=!r}, {extra_s=!r}): above 0, and at least 0")
+            raise ConfigError(f"slow({factor=!r}, {extra_s=!r}): expected factor > 0, extra_s >= 0")
         for route in self._both(a, b, one_way):
             route.link.factor, route.link.extra_ns = factor, round(extra_s * S)
         self._report("slowed", a, b, f"x {factor:g} + {extra_s:g} s")
@@ -179,7 +179,7 @@ class SimNetwork:
         self._report("released", a, b, "")
 
     def reset(self, a: str, b: str) -> None:
-        """Break the connection between two nodes: all frames on their way, in both directions, are
+        """Break the connection between two nodes: all frames in flight, in both directions, are
         lost. New frames arrive as before.
         """
         self._report("reset", a, b, "")
@@ -187,7 +187,7 @@ class SimNetwork:
             route.lose("reset")
 
     def heal(self) -> None:
-        """End all cuts and partitions, release all frames held back, and undo `slow`.
+        """Remove all cuts and partitions, release all frames held back, and undo `slow`.
 
         Profiles stay: a link that loses frames continues to do so.
         """
@@ -352,5 +352,5 @@ def _names(group: Iterable[str]) -> list[str]:
 
 def _pairs(a: str, b: str, one_way: bool) -> list[tuple[str, str]]:
     if a == b:
-        raise ConfigError(f"{a!r} twice: a node needs no network to reach itself")
+        raise ConfigError(f"{a!r} is given twice: a link needs two different nodes")
     return [(a, b)] if one_way else [(a, b), (b, a)]

@@ -109,7 +109,7 @@ class Probe:
         ref.tell(message, self.ref)
 
     def reply(self, value: Any) -> None:
-        """Answer the message that `expect` returned last. If it was an ask, the ask gets `value`;
+        """Reply to the message that `expect` returned last. If it was an ask, the ask gets `value`;
         otherwise `value` is sent to the sender.
 
         Raises `AlreadyReplied` the second time, and `ExpectationFailed` before the first `expect`.
@@ -124,7 +124,7 @@ class Probe:
         return None if self._latest is None else self._latest.sender
 
     def watch(self, ref: ActorRef[Any]) -> None:
-        """Let the probe receive `Terminated` when an actor ends."""
+        """Let the probe receive `Terminated` when an actor stops."""
         actor: Actor = self.ref._actor  # type: ignore[attr-defined]
         actor.watch(ref)
 

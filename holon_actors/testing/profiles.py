@@ -21,11 +21,12 @@ class LinkProfile:
     """The behaviour of one direction between two nodes. By default there are no faults: everything
     arrives once and in order, after 0.1 to 1 ms.
 
-    Frames that are sent together are lost, delayed or repeated together. Times are virtual seconds,
-    probabilities are from 0 to 1. Raises `ConfigError` for bad values.
+    Frames that are sent together are lost, delayed or duplicated together. Times are virtual
+    seconds, probabilities are from 0 to 1. Raises `ConfigError` for invalid values.
 
     Args:
-        delay: The time that frames need. If it is longer than a heartbeat, nodes lose each other.
+        delay: The latency of the link. If it is longer than a heartbeat, nodes consider each other
+            unreachable.
         loss: The probability that a send is lost. At 1 nothing arrives.
         duplicate: The probability of a second copy of a send, which arrives later, perhaps after
             newer sends.
@@ -33,8 +34,8 @@ class LinkProfile:
             order.
         late_s: The longest extra delay of copies and of sends that are overtaken.
         bandwidth: Bytes per virtual second. Sends wait for earlier ones. None: no limit.
-        capacity: The number of sends that can be on their way. When it is reached, `send` returns
-            False. Larger: more is lost in a crash.
+        capacity: The number of sends that can be in flight. When it is reached, `send` returns
+            False. With a larger capacity, a crash loses more.
     """
 
     delay: Delay = _SHORT
@@ -80,8 +81,8 @@ class LinkStatistics:
         dropped: Lost by chance, by a partition, reset or crash, or because nothing listened.
         duplicated: Copies that the network made.
         reordered: Sends that newer ones were allowed to overtake.
-        refused: Not accepted, as the link had no room.
-        waiting: On their way.
+        refused: Rejected because the link was full.
+        waiting: In flight.
     """
 
     sent: int
@@ -102,11 +103,11 @@ class DiskProfile:
     """The behaviour of a node's disk. By default a crash keeps all synced data, loses all other
     data, and nothing else fails.
 
-    Probabilities are from 0 to 1. Raises `ConfigError` for bad values.
+    Probabilities are from 0 to 1. Raises `ConfigError` for invalid values.
 
     Args:
-        sync: The time that a sync takes, in virtual seconds. Longer: more data is unsynced in a
-            crash.
+        sync: The time that a sync takes, in virtual seconds. With a longer time, more data is
+            unsynced at a crash.
         survival: The probability that an unsynced change survives a crash, whether or not earlier
             changes do.
         torn: A crash may leave only the beginning of an unsynced write.

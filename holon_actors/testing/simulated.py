@@ -72,7 +72,7 @@ def _seeds(asked: int) -> int | list[int]:
     try:
         return [int(one)] if one else int(many or asked)
     except ValueError:
-        raise ConfigError(f"{_SEED}={one!r}, {_SEEDS}={many!r}: whole numbers") from None
+        raise ConfigError(f"{_SEED}={one!r}, {_SEEDS}={many!r}: expected integers") from None
 
 
 def _again(scenario: AsyncTest) -> str:

@@ -58,12 +58,12 @@ class Simulation:
         faults: A fault plan, or a swarm from which the seed draws a plan. None: no faults.
         schedule: The picks among ready callbacks, as found by `explore` with "exhaustive". The seed
             then decides all but the order of callbacks.
-        ask_cycles: "fail" ends the run with `AskCycle` when actors wait for one another in a
-            circle, "ignore" lets them wait until their asks time out.
+        ask_cycles: "fail" fails the run with `AskCycle` when actors wait for each other in a cycle,
+            "ignore" lets them wait until their asks time out.
         steps_max: The number of callbacks after which the run fails with `StepLimitReached`.
         time_max: The virtual seconds after which the run fails with `TimeLimitReached`.
 
-    Raises `ConfigError` for bad values.
+    Raises `ConfigError` for invalid values.
     """
 
     def __init__(
@@ -80,10 +80,10 @@ class Simulation:
         time_max: float = 86_400.0,
     ) -> None:
         if strategy not in _STRATEGIES:
-            raise ConfigError(f"strategy={strategy!r}: one of {', '.join(_STRATEGIES)}")
+            raise ConfigError(f"strategy={strategy!r}: expected one of {', '.join(_STRATEGIES)}")
         for name, value in (("depth", depth), ("steps", steps), ("steps_max", steps_max)):
             if value < 1:
-                raise ConfigError(f"{name}={value}: at least 1")
+                raise ConfigError(f"{name}={value}: expected at least 1")
         self.seed = seed
         self._strategy = strategy
         self._pct = (depth, steps)
@@ -119,14 +119,15 @@ class Simulation:
     # --- a run ---
 
     def run(self, scenario: Scenario[T]) -> T:
-        """Run `scenario(sim)` to its end, then shut down all actor systems. Returns the result of
-        the scenario.
+        """Run `scenario(sim)` to completion, then shut down all actor systems. Returns the result
+        of the scenario.
 
         Raises the error of the scenario, and:
 
         - `UnhandledErrors` for errors of tasks and callbacks that nothing has handled;
         - `AskCycle`, `InvariantBroken` and `RealWorldRefused`;
-        - `SimulationDeadlock`, `StepLimitReached` or `TimeLimitReached` if the run does not end;
+        - `SimulationDeadlock`, `StepLimitReached` or `TimeLimitReached` if the run does not
+          terminate;
         - `ConfigError` if the simulation has run before, or if an event loop is running in this
           thread.
         """
@@ -149,21 +150,22 @@ class Simulation:
         """
         refuse_running_loop()
         if self._session is not None:
-            raise ConfigError("a Simulation runs once: make another one with the same seed")
+            raise ConfigError("a Simulation can run only once: create a new one with the same seed")
         if isinstance(self._given_faults, Swarm):
             self.faults = self._given_faults.draw(self._choices.stream("plan"))
         self._session = SimulationRun(self._choices, self._scheduler(), self.faults, self._limits)
 
     def step(self, scenario: Scenario[T]) -> T:
-        """Run `scenario(sim)` to its end, and return its result. All other work of the cluster
-        stops at the same time, and continues in the next step. Raises the errors of `run`, and
+        """Run `scenario(sim)` to completion, and return its result. All other work of the cluster
+        is suspended at that point, and continues in the next step. Raises the errors of `run`, and
         `SimulationNotRunning` before `begin` and after `end`.
         """
         return self._running.run(_main(scenario, self))
 
     def end(self, error: BaseException | None = None) -> None:
-        """Shut down all actor systems and end the run. Raises errors that were not handled during
-        the run. If the run has failed with `error`, they are added to `error` as notes instead.
+        """Shut down all actor systems and finish the run. Raises errors that were not handled
+        during the run. If the run has failed with `error`, they are added to `error` as notes
+        instead.
         """
         session = self._running
         self.ended_at, self.steps = session.loop.now_ns / 1e9, session.loop.steps
@@ -207,8 +209,8 @@ class Simulation:
         """Return the actor system of a node. The first call for a name creates the node, with
         `options` for `ActorSystem`.
 
-        `start(system)` spawns the actors of the node. It may be async, and is called at once and
-        after each restart. Fault plans crash and pause only nodes that have a `start`. Raises
+        `start(system)` spawns the actors of the node. It may be async, and is called immediately
+        and after each restart. Fault plans crash and pause only nodes that have a `start`. Raises
         `ConfigError` if the node exists and `start` or `options` are given again.
         """
         return self._running.cluster.system(name, start, options)
@@ -224,14 +226,14 @@ class Simulation:
         return self._running.cluster.restartable()
 
     def crash(self, name: str, *, torn: bool = False) -> None:
-        """Crash a node: none of its code runs again, not even `finally` blocks, its connections end
-        without notice, and its disk keeps only durable data. With `torn`, the beginning of one
+        """Crash a node: none of its code runs again, not even `finally` blocks, its connections
+        drop without notice, and its disk keeps only durable data. With `torn`, the beginning of one
         unsynced write survives as well. If a callback of the node itself calls `crash`, that
-        callback still runs to its end.
+        callback still runs to completion.
 
         Other nodes see the crash as in a real cluster. Code that uses a reference to an actor of
-        the node directly, without the network, is informed at once: pending asks and `send` raise
-        `ActorStopped`, and watchers get `Terminated` with the reason "node-lost". Raises
+        the node directly, without the network, is notified immediately: pending asks and `send`
+        raise `ActorStopped`, and watchers get `Terminated` with the reason "node-lost". Raises
         `UnknownNode`.
         """
         self._running.cluster.crash(name, torn)
@@ -243,13 +245,13 @@ class Simulation:
         return self._running.cluster.restart(name)
 
     def pause(self, name: str) -> None:
-        """Stop a node, as a long garbage collection does: none of its code runs while time goes on.
-        Raises `UnknownNode`.
+        """Suspend a node, as a long garbage collection does: none of its code runs while time
+        passes. Raises `UnknownNode`.
         """
         self._running.cluster.pause(name)
 
     def resume(self, name: str) -> None:
-        """Continue a paused node. Everything that has become due in the meantime runs now. Raises
+        """Resume a paused node. Everything that has become due in the meantime runs now. Raises
         `UnknownNode`.
         """
         self._running.cluster.resume(name)
@@ -275,7 +277,7 @@ class Simulation:
         return self._running.disk(node)
 
     async def calm(self) -> None:
-        """End all faults: stop the fault plan, heal the network, make the disks reliable, resume
+        """Heal all faults: stop the fault plan, heal the network, make the disks reliable, resume
         paused nodes, and restart crashed nodes that have a `start`. From then on a scenario can
         demand progress.
 
@@ -288,7 +290,7 @@ class Simulation:
     # --- random choices and time ---
 
     def time(self) -> float:
-        """Return the virtual seconds since the begin of the run. Skewed clocks of nodes do not
+        """Return the virtual seconds since the start of the run. Skewed clocks of nodes do not
         matter. Raises `SimulationNotRunning`.
         """
         if self._session is None or self._session.finished:
@@ -296,7 +298,7 @@ class Simulation:
         return self._session.loop.now_ns / 1e9
 
     def draw(self, label: str, bound: int) -> int:
-        """Return a random number from 0 to `bound - 1`, for choices of the scenario. `label` names
+        """Return a random integer from 0 to `bound - 1`, for choices of the scenario. `label` names
         the choice in the tape.
 
         Let 0 be the simplest choice: when `explore` shrinks a failing run, it tries to replace all
@@ -357,7 +359,7 @@ def refuse_running_loop() -> None:
     """
     if asyncio._get_running_loop() is not None:
         raise ConfigError(
-            "a simulation runs on an event loop of its own: call it from plain code, not from a "
+            "a simulation runs its own event loop: call it from synchronous code, not from a "
             "coroutine"
         )
 

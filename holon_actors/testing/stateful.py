@@ -11,9 +11,10 @@
     TestBank = Bank.TestCase
 
 Use `rule`, `initialize` and `invariant` of this module: their functions may be async. All of them
-run in the same simulation, whose time and messages go on while a function waits. Hypothesis also
-draws the order of callbacks for each function (`order`; 0 is first come, first served), and shrinks
-it with the rest. A class turns on faults with `faults = ("crash", "partition")`.
+run in the same simulation, in which time passes and messages are delivered while a function waits.
+Hypothesis also draws the order of callbacks for each function (`order`; 0 is first come, first
+served), and shrinks it with the rest. A class turns on faults with `faults = ("crash",
+"partition")`.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
     @stateful.precondition(lambda self: self._may("pause", "paused"))
     @stateful.rule(place=_PLACES)
     def resume(self, place: int) -> None:
-        """Continue a paused node."""
+        """Resume a paused node."""
         self._to_one("paused", place, self.sim.resume)
 
     @stateful.precondition(lambda self: "partition" in self.faults and len(self.sim.nodes) > 1)
@@ -135,7 +136,7 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
             raise
 
     def teardown(self) -> None:
-        """End the run. Raises errors that were not handled during the run."""
+        """Finish the run. Raises errors that were not handled during the run."""
         self._choices.turn(0)
         self.sim.end(self._failed)
 

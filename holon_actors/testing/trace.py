@@ -27,10 +27,10 @@ _ARROWS = {"sent": "->>", "arrived": "->>", "asked": "->>", "answered": "-->>", 
 @wire_named("holon_actors.testing.trace.Event")
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event of a simulated run. Its texts are the same in every process.
+    """An event of a simulated run. Its strings are the same in every process.
 
     Attributes:
-        time: Virtual seconds since the begin of the run.
+        time: Virtual seconds since the start of the run.
         kind: For messages "sent", "asked", "arrived" (from another node), "handled", "answered" and
             "dropped" (a dead letter); for actors "spawned", "failed", "restarted" and "ended"; for
             nodes "started", "crashed", "paused" and "resumed"; and others for faults.
@@ -59,7 +59,7 @@ class Event:
 class Trace(Sequence[Event]):
     """The events of a run, oldest first. Only the newest events of a long run are kept.
 
-    The texts are made when they are read. A message that the program changes after sending is
+    Events are formatted when you read them. A message that the program changes after sending is
     therefore shown with its later content.
     """
 

@@ -1,1 +1,3 @@
-"""Checks values from outside by type hints, for the input of flows and for messages from JSON."""
+"""Validates external values against type hints, for flow inputs and for messages from JSON. Also
+checks settings.
+"""

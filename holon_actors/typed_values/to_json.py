@@ -137,4 +137,4 @@ def _by_method(value: Any, path: str) -> Any:
             return str(value)
         if callable(getattr(value, "tolist", None)):
             return _plain(value.tolist(), path)
-    raise ResultNotJson(path, f"{type(value).__name__} has no JSON form")
+    raise ResultNotJson(path, f"{type(value).__name__} cannot be serialized as JSON")

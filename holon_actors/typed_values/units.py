@@ -54,12 +54,12 @@ _SECONDS = {
 }
 
 _SIZES = 'a size such as "512MB" or "1GiB"'
-_TIMES = 'a time such as "5s", "250ms" or "1h30m"'
+_TIMES = 'a duration such as "5s", "250ms" or "1h30m"'
 
 
 def parse_size(size: str | int, what: str = "size") -> int:
-    """Return a size in bytes, from a number of bytes or a text such as "512MB", "1 GiB" and "1.5g".
-    Case does not matter.
+    """Return a size in bytes, from a number of bytes or a string such as "512MB", "1 GiB" and
+    "1.5g". Case does not matter.
 
     Raises `ConfigError` for any other value, or for less than one byte; `what` is the setting that
     the error names.
@@ -72,17 +72,19 @@ def parse_size(size: str | int, what: str = "size") -> int:
         # Whole numbers are not converted to floats, which are exact only up to 2**53.
         count = int(number) * factor if "." not in number else int(float(number) * factor)
     elif isinstance(size, bool) or not isinstance(size, int):
-        raise ConfigError(f'{what}={size!r}: expected bytes as an int, or text such as "512MB"')
+        raise ConfigError(
+            f'{what}={size!r}: expected bytes as an integer, or a string such as "512MB"'
+        )
     else:
         count = size
     if count < 1:
-        raise ConfigError(f"{what}={size!r}: at least 1 byte")
+        raise ConfigError(f"{what}={size!r}: expected at least 1 byte")
     return count
 
 
 def parse_duration(duration: str | float, what: str = "duration") -> float:
-    """Return a time in seconds, from a number of seconds or a text such as "5s", "250ms", "2 min",
-    "1h30m" and the "PT5S" of ISO 8601.
+    """Return a duration in seconds, from a number of seconds or a string such as "5s", "250ms", "2
+    min", "1h30m" and the "PT5S" of ISO 8601.
 
     Raises `ConfigError` for any other value, or for less than zero; `what` is the setting that the
     error names.
@@ -90,9 +92,9 @@ def parse_duration(duration: str | float, what: str = "duration") -> float:
     if isinstance(duration, str):
         return _seconds(duration, what)
     if isinstance(duration, bool) or not isinstance(duration, int | float):
-        raise ConfigError(f'{what}={duration!r}: expected seconds, or text such as "250ms"')
+        raise ConfigError(f'{what}={duration!r}: expected seconds, or a string such as "250ms"')
     if not (duration >= 0 and math.isfinite(duration)):
-        raise ConfigError(f"{what}={duration!r}: a finite number of seconds, at least 0")
+        raise ConfigError(f"{what}={duration!r}: expected a finite number of seconds of at least 0")
     return float(duration)
 
 
@@ -123,9 +125,9 @@ def _sum(parts: list[tuple[str, str]]) -> float:
 def _refused(text: str, what: str, expected: str) -> ConfigError:
     hint = ""
     if "," in text:
-        hint = "; a comma may stand for decimals or for thousands: write 1.5 or 1500"
+        hint = "; a comma is ambiguous (decimals or thousands): write 1.5 or 1500"
     elif expected is _TIMES and re.search(r"\d:\d", text):
-        hint = "; a colon may follow hours or minutes"
+        hint = "; a colon is ambiguous (h:mm or m:ss)"
     elif expected is _TIMES and re.match(r"\s*P\d", text, re.IGNORECASE):
         hint = "; hours, minutes and seconds follow a T, and months have no fixed length"
     return ConfigError(f"{what}={text!r}: expected {expected}{hint}")

@@ -1,8 +1,8 @@
-"""Looking at flows and systems: `visualize` draws them, `Debugger` stops flows at breakpoints,
-`Dashboard` is a page that shows a system live, and `metrics_registry` has its metrics for
-Prometheus.
+"""Observability for flows and systems: `visualize` draws them, `Debugger` pauses flows at
+breakpoints, `Dashboard` serves a live web page for a system, and `metrics_registry` exposes its
+metrics to Prometheus.
 
-The module of a name is loaded when the name is first used, as most programs need only one of them.
+Names are loaded on first use, because most programs need only one of them.
 """
 
 from typing import TYPE_CHECKING

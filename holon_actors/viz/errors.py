@@ -21,7 +21,7 @@ class GraphvizMissing(HolonError, FileNotFoundError):
 
 @wire_named("holon_actors.viz.errors.GraphvizFailed")
 class GraphvizFailed(HolonError, RuntimeError):
-    """Graphviz ran and made no picture. `reason` is its error message."""
+    """Graphviz ran but did not produce an image. `reason` is its error message."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"dot failed: {reason}")

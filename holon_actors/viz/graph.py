@@ -44,22 +44,22 @@ def visualize(
     """Return the graph of a flow, or of a part of a running system, as text.
 
     Args:
-        flow: Any flow. Its functions are not called. Or an `ActorSystem` for its supervision
-            tree, a `MeshNode` or `Router` for the services and nodes of its mesh, or a `RaftGroup`
-            for the members of the group.
+        flow: Any flow. Its functions are not called. Or an `ActorSystem` for its supervision tree,
+            a `MeshNode` or `Router` for the services and nodes of its mesh, or a `RaftGroup` for
+            the members of the group.
         format: "dot" for Graphviz, "mermaid" for a Mermaid flowchart, "json" for the nodes and
-            edges as data, or "svg" for a picture, which needs Graphviz's `dot` on PATH.
+            edges as data, or "svg" for an image, which needs Graphviz's `dot` on PATH.
         trace: For a flow, the trace of one of its runs: each node then shows how long it took, and
             the slowest are coloured.
 
-    Raises `ConfigError` for another format or subject. For "svg" it raises `GraphvizMissing` if
-    Graphviz is not installed, and `GraphvizFailed` if it makes no picture.
+    Raises `ConfigError` for an unsupported format or subject. For "svg" it raises `GraphvizMissing`
+    if Graphviz is not installed, and `GraphvizFailed` if it does not produce an image.
     """
     known = get_args(Format)
     if format not in known:
-        raise ConfigError(f"visualize(format={format!r}): one of {', '.join(known)}")
+        raise ConfigError(f"visualize(format={format!r}): expected one of {', '.join(known)}")
     if trace is not None and not isinstance(flow, Flow):
-        raise ConfigError("visualize(trace=...): traces are of flows")
+        raise ConfigError("visualize(trace=...): only a flow can have a trace")
     if not isinstance(flow, Flow):
         from holon_actors.viz.system_views import view_of  # noqa: PLC0415  # loads the whole mesh
 
@@ -100,7 +100,7 @@ def to_svg(dot_text: str) -> str:
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise GraphvizFailed(f"no picture within {DRAWING_TIMEOUT_S:g}s") from error
+        raise GraphvizFailed(f"timed out after {DRAWING_TIMEOUT_S:g} s") from error
     except OSError as error:
         raise GraphvizFailed(str(error)) from error
 

@@ -33,4 +33,6 @@ def view_of(subject: object) -> tuple[Drawing, Any]:
         case RaftGroup():
             status = asdict(subject.status())
             return draw_raft(status), status
-    raise ConfigError(f"visualize({subject!r}): a flow, actor system, mesh node or Raft group")
+    raise ConfigError(
+        f"visualize({subject!r}): expected a flow, actor system, mesh node or Raft group"
+    )

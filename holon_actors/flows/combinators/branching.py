@@ -107,7 +107,7 @@ def parallel(flows: Iterable[Callable[..., Any]] | None = None, /, **named: Any)
         NotAFlow: a branch is not callable.
     """
     if flows is not None and named:
-        raise ConfigError("parallel(...): give a list of flows or keywords, not both")
+        raise ConfigError("parallel(...): pass a list of flows or keyword arguments, not both")
     if flows is None:
         branches = tuple(to_flow(branch) for branch in named.values())
         return build(ParallelBody(branches, tuple(named)))
@@ -170,7 +170,7 @@ def race(flows: Iterable[Flow[A, B] | FunctionOf[A, B]]) -> Flow[A, B]: ...
 def race(flows: Iterable[Callable[..., Any]]) -> Any:
     """Run the branches on the same input and return the result of the first to succeed.
 
-    Async branches run concurrently. When one succeeds, the others are cancelled, and have ended
+    Async branches run concurrently. When one succeeds, the others are cancelled, and have finished
     before the result is returned. Sync branches run in order until one succeeds. If all branches
     fail, the error of the first branch in the list is raised, with notes about the other errors.
 
@@ -211,9 +211,11 @@ class SplitBody(Body):
         wanted, name = len(self.branches), self.splitter.label
         if not isinstance(pieces, list | tuple):
             kind = type(pieces).__name__
-            raise FlowOutputError(name, f"a splitter returns a list or tuple, got {kind}")
+            raise FlowOutputError(name, f"the splitter must return a list or tuple, got {kind}")
         if len(pieces) != wanted:
-            raise FlowOutputError(name, f"split {wanted} ways, it returned {len(pieces)} inputs")
+            raise FlowOutputError(
+                name, f"the splitter returned {len(pieces)} inputs for {wanted} branches"
+            )
         return pieces
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
@@ -259,7 +261,7 @@ def split(splitter: Callable[..., Any], flows: Iterable[Callable[..., Any]]) -> 
     Raises:
         ConfigError: `flows` is not a list.
         NotAFlow: the splitter or a branch is not callable.
-        FlowOutputError: raised when the flow runs, if the splitter returns no list or tuple, or one
-            of another length.
+        FlowOutputError: raised when the flow runs, if the splitter does not return a list or tuple
+            of the right length.
     """
     return build(SplitBody(to_flow(splitter), _branches("split", flows)))

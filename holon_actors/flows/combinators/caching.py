@@ -91,7 +91,9 @@ class MemoizeBody(Body):
         try:
             return key_of(value)
         except TypeError as error:
-            raise FlowInputError(label, None, f"no cache key ({error}): give key=") from error
+            raise FlowInputError(
+                label, None, f"the input cannot be used as a cache key ({error}): pass key="
+            ) from error
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
@@ -220,18 +222,19 @@ def memoize(
 
     While `f` runs, other threads or tasks that call it with the same input wait for the same run,
     and get its result or its error. Errors are not cached. If a waiting caller is cancelled, the
-    others go on waiting; when all are cancelled, the run is cancelled too.
+    others keep waiting; when all are cancelled, the run is cancelled too.
 
     Args:
         f: the flow or function, which should be pure.
         key: a function that computes the cache key from the input; an input with several values is
             passed as several arguments. By default the key is the input itself with its type, which
             may contain lists, dicts and sets.
-        ttl: the seconds for which a result is kept; None for no limit.
-        max_size: the number of results that are kept; the least recently used is dropped first.
+        ttl: how long a result is cached, in seconds; None for no limit.
+        max_size: the maximum number of cached results; the least recently used is evicted first.
             None for no limit.
-        store: keeps the results for all replicas of a program instead, such as a `RedisStore`. The
-            flow is then async, and its inputs and results have to be values that can be sent.
+        store: a cache that all replicas of your program share, such as a `RedisStore`, instead of
+            the in-memory cache. The flow is then async, and its inputs and results must be
+            serializable.
 
     Raises:
         ConfigError: a setting is out of range; the message names it.

@@ -147,11 +147,11 @@ def repeat(f: Callable[..., Any], times: int) -> Any:
     """Run `f` a number of times, each time on the previous result.
 
     Args:
-        f: a flow or function whose result fits its own input.
+        f: a flow or function whose result is a valid input for itself.
         times: the number of runs; with 0 the input is returned unchanged.
 
     Raises:
-        ConfigError: `times` is not a whole number of at least 0.
+        ConfigError: `times` is not an integer of at least 0.
         NotAFlow: `f` is not callable.
     """
     check_integer("repeat(times)", times, 0)

@@ -27,7 +27,7 @@ def items_of(value: Any, label: str) -> Iterable[Any]:
     """Return `value` if it is iterable. Raises FlowInputError."""
     if not isinstance(value, Iterable):
         single(value, label)
-        raise FlowInputError(label, None, f"takes an iterable, got {type(value).__name__}")
+        raise FlowInputError(label, None, f"expected an iterable, got {type(value).__name__}")
     return value
 
 
@@ -107,10 +107,11 @@ def map(f: Callable[..., Any], concurrency: int | None = None) -> Any:
 
     Args:
         f: a flow or function of one item.
-        concurrency: the number of items that an async `f` runs on at a time; None for all.
+        concurrency: the maximum number of items that an async `f` processes concurrently; None for
+            no limit.
 
     Raises:
-        ConfigError: `concurrency` is not a whole number of at least 1.
+        ConfigError: `concurrency` is not an integer of at least 1.
         NotAFlow: `f` is not callable.
         FlowInputError: raised when the flow runs on an input that is not iterable.
     """

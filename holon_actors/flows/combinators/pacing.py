@@ -116,18 +116,18 @@ def debounce(f: AsyncFunctionOf[A, B], seconds: float) -> AsyncFlow[A, B]: ...
 def debounce(f: FunctionOf[A, B], seconds: float) -> AsyncFlow[A, B]: ...
 def debounce(f: Callable[..., Any], seconds: float) -> Any:
     """Run `f` once for a burst of calls, on the input of the last call, when no further call has
-    come for `seconds`. The flow is always async.
+    arrived for `seconds`. The flow is always async.
 
-    A call belongs to the burst if it comes less than `seconds` after the previous call. All calls
-    of a burst get the same result, or the same error. Calls that come while `f` runs start the next
-    burst. If all callers of a burst are cancelled, its run is cancelled too.
+    A call belongs to the burst if it arrives less than `seconds` after the previous call. All calls
+    of a burst get the same result, or the same error. Calls that arrive while `f` runs start the
+    next burst. If all callers of a burst are cancelled, its run is cancelled too.
 
     Args:
         f: the flow or function.
-        seconds: the pause that ends a burst.
+        seconds: the quiet period that ends a burst.
 
     Raises:
-        ConfigError: `seconds` is not more than zero.
+        ConfigError: `seconds` is not positive.
         NotAFlow: `f` is not callable.
     """
     return build(DebounceBody(to_flow(f), check_finite_seconds("debounce(seconds)", seconds)))
@@ -225,16 +225,16 @@ def throttle(f: FunctionOf[A, B], seconds: float) -> AsyncFlow[A, B]: ...
 def throttle(f: Callable[..., Any], seconds: float) -> Any:
     """Start `f` at most once every `seconds`. No call is dropped. The flow is always async.
 
-    A call that comes too early waits; waiting calls start in the order of their arrival, and a call
-    that is cancelled while it waits does not delay the next. Only the starts are limited, so slow
-    runs may overlap.
+    A call that arrives too early waits; waiting calls start in the order of their arrival, and a
+    call that is cancelled while it waits does not delay the next. Only the starts are limited, so
+    slow runs may overlap.
 
     Args:
         f: the flow or function.
         seconds: the minimum time between two starts.
 
     Raises:
-        ConfigError: `seconds` is not more than zero.
+        ConfigError: `seconds` is not positive.
         NotAFlow: `f` is not callable.
     """
     return build(ThrottleBody(to_flow(f), check_finite_seconds("throttle(seconds)", seconds)))
@@ -308,7 +308,7 @@ class BatchBody(PacedBody):
 
 def _list_of(label: str, outputs: Any, count: int) -> list[Any]:
     if not isinstance(outputs, list | tuple):
-        raise FlowOutputError(label, f"a batch returns a list, got {type(outputs).__name__}")
+        raise FlowOutputError(label, f"a batch must return a list, got {type(outputs).__name__}")
     if len(outputs) != count:
         raise FlowOutputError(label, f"a batch of {count} inputs returned {len(outputs)} results")
     return list(outputs)
@@ -324,7 +324,7 @@ def batch(f: Callable[..., Any], size: int, delay: float) -> Any:
     """Collect the inputs of several calls and run `f` once on a list of them. The flow is always
     async.
 
-    `f` runs when `size` inputs have come, or `delay` seconds after the first input of the batch.
+    `f` runs when `size` inputs have arrived, or `delay` seconds after the first input of the batch.
     Each caller gets the result for its own input; if `f` fails, every caller gets the error. The
     input of a caller that is cancelled before the run is left out. Batches may overlap.
 

@@ -188,7 +188,7 @@ def pipe(
 def pipe(a: Any, b: Any, c: Any, d: Any, e: Any, f: Any, g: Any, /, *rest: Any) -> Any: ...
 def pipe(*flows: Any) -> Any:
     """Run flows from left to right, each on the result of the previous one. `f | g` is the same as
-    `pipe(f, g)`, and `compose` is another name for `pipe`.
+    `pipe(f, g)`, and `compose` is an alias of `pipe`.
 
     If the next flow has several parameters, a list or tuple is passed as its positional arguments
     and a dict as its keyword arguments. A pipe within a pipe is merged into it, unless it has a

@@ -128,17 +128,18 @@ def rate_limit(
     f: FunctionOf[A, B], rate: str, store: TurnStore | None = None
 ) -> AsyncFlow[A, B]: ...
 def rate_limit(f: Callable[..., Any], rate: str, store: TurnStore | None = None) -> Any:
-    """Start `f` no more often than `rate` allows. Calls that come too early wait. The flow is
+    """Start `f` no more often than `rate` allows. Calls that arrive too early wait. The flow is
     always async.
 
     Args:
         f: the flow or function.
-        rate: such as "10/s", "100/min" or "3/10s". So many may start at once after a pause.
+        rate: such as "10/s", "100/min" or "3/10s". After an idle period, that many calls may start
+            in a burst.
         store: counts the starts of all replicas, such as a `RedisStore`. Without it each event loop
-            counts its own.
+            has its own limit.
 
     Raises:
-        ConfigError: `rate` is no such text.
+        ConfigError: `rate` is not a string of this form.
         NotAFlow: `f` is not callable.
     """
     count, seconds = _parsed(rate)
@@ -158,6 +159,6 @@ def _parsed(rate: str) -> tuple[int, float]:
     """Return a number of starts, and the seconds in which so many are allowed."""
     found = _RATE.fullmatch(str(rate))
     if found is None or not int(found[1]):
-        raise ConfigError(f'rate_limit({rate!r}): expected text such as "10/s" or "3/10s"')
+        raise ConfigError(f'rate_limit({rate!r}): expected a string such as "10/s" or "3/10s"')
     unit = found[2] if found[2][0].isdigit() else f"1{found[2]}"
     return int(found[1]), parse_duration(unit, "rate_limit")

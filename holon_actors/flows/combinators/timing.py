@@ -85,17 +85,17 @@ def timeout(f: FunctionOf[A, B], seconds: float) -> SyncFlow[A, B]: ...
 def timeout(f: Callable[..., Any], seconds: float) -> Any:
     """Run `f`, and fail with `FlowTimeout` if it takes longer than `seconds`.
 
-    An async `f` is cancelled at its next await. A sync `f` cannot be interrupted: it runs to its
-    end, and then the time is checked. The `timeout=` of an engine does more: with
-    `isolation="thread"` the caller gets the error in time, and with `isolation="process"` the run
-    is ended as well.
+    An async `f` is cancelled at its next await. A sync `f` cannot be interrupted: it runs to
+    completion, and then the time is checked. The `timeout=` of an engine does more: with
+    `isolation="thread"` the caller gets the error in time, and with `isolation="process"` the
+    worker process is killed as well.
 
     Args:
         f: the flow or function.
         seconds: the time limit.
 
     Raises:
-        ConfigError: `seconds` is not more than zero.
+        ConfigError: `seconds` is not positive.
         NotAFlow: `f` is not callable.
         FlowTimeout: raised when the flow runs and takes too long.
     """

@@ -1,12 +1,13 @@
-"""Modules from Python files anywhere on the disk, such as the files that `load_flow` gets.
+"""Imports Python files from any directory as modules, such as the files passed to `load_flow`.
 
 - `naming` gives each file the name that it would have as a part of the user's own program.
-- `neighbours` finds what an import means in a file: its neighbours come first, as in a script.
+- `neighbours` resolves the imports in a file: modules in the same directory come first, as in a
+  script.
 - `finder` lets Python import these modules by name. Importing this package installs it.
-- `aliases` serves other names of these modules, which are not kept in `sys.modules`.
+- `aliases` resolves other names of these modules, which are not kept in `sys.modules`.
 
-`sys.path` stays as it is. A neighbour is not in `sys.modules` under its plain name, by which other
-code might mean another module.
+`sys.path` is not modified. A sibling module is not registered in `sys.modules` under its plain
+name, because other code might use that name for a different module.
 """
 
 from holon_actors.flows.from_file.aliases import AliasFinder

@@ -35,7 +35,7 @@ class StreamRandom(random.Random):
         """Do nothing, as the numbers come from the tape."""
 
     def getstate(self) -> tuple[Any, ...]:
-        raise NotImplementedError("the choices of a simulation are on its tape")
+        raise NotImplementedError("a simulation's random state is its tape: use sim.tape")
 
     def setstate(self, state: Any) -> None:
-        raise NotImplementedError("the choices of a simulation are on its tape")
+        raise NotImplementedError("a simulation's random state is its tape: use sim.tape")

@@ -57,7 +57,7 @@ class SeededStream:
     def draw(self, label: str, bound: int) -> int:
         """Return a new number. Raises ValueError for a bound below 1."""
         if bound < 1:
-            raise ValueError(f"{label}: nothing can be drawn below {bound}")
+            raise ValueError(f"{label}: the bound of a draw must be at least 1, got {bound}")
         width = (bound - 1).bit_length()
         value = self._bits(width)
         while value >= bound:
@@ -140,7 +140,7 @@ class Tape:
             raise TapeMalformed(f"not an object of version {_VERSION}")
         streams = data.get("streams")
         if not isinstance(streams, dict) or set(streams) - set(STREAMS):
-            raise TapeMalformed(f"streams are not among {', '.join(STREAMS)}")
+            raise TapeMalformed(f"stream names must be among {', '.join(STREAMS)}")
         return cls({name: _draws(name, triples) for name, triples in streams.items()})
 
 

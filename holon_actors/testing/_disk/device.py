@@ -49,7 +49,9 @@ class Device:
 
     def fail_next(self, verb: str, times: int) -> None:
         if verb not in VERBS:
-            raise ConfigError(f"{verb!r} is no verb of a disk; there are {', '.join(VERBS)}")
+            raise ConfigError(
+                f"{verb!r} is not a disk operation; expected one of {', '.join(VERBS)}"
+            )
         self._failures.extend([verb] * times)
 
     def check(self, verb: str, path: str) -> None:

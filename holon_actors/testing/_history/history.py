@@ -18,14 +18,14 @@ from holon_actors.util.wire_names import wire_named
 @wire_named("holon_actors.testing._history.history.Operation")
 @dataclass(frozen=True)
 class Operation:
-    """A call of a client, with its answer.
+    """A call of a client, with its result.
 
     Args:
         client: A hashable value for the client. A client makes one call at a time.
         call: The call, in the form that the model expects.
-        result: The answer that the client got. Ignored while the call is pending.
+        result: The result that the client received. Ignored while the call is pending.
         start: The time at which the call was made, by any clock and in any unit.
-        end: The time of the answer, by the same clock. None if the call is pending: it may have
+        end: The time of the result, by the same clock. None if the call is pending: it may have
             happened, may happen later, or never.
 
     A client whose call stays pending can make no more calls: let it continue under a new name.
@@ -110,7 +110,7 @@ def _end(operation: Operation) -> float:
 
 def _check_times(operation: Operation) -> None:
     if math.isnan(operation.start) or math.isnan(_end(operation)):
-        raise InvalidHistory(operation, "a time that is not a number")
+        raise InvalidHistory(operation, "its start or end is not a number")
     if _end(operation) < operation.start:
         raise InvalidHistory(operation, "it ends before it starts")
 
@@ -130,6 +130,6 @@ def _previous(operations: Sequence[Operation]) -> list[int]:
 
 def _check_pair(before: Operation, operation: Operation) -> None:
     if before.end is None:
-        raise InvalidHistory(operation, f"its client still waits for {before}")
+        raise InvalidHistory(operation, f"its client is still waiting for {before}")
     if before.end > operation.start:
-        raise InvalidHistory(operation, f"it overlaps another one of its client, {before}")
+        raise InvalidHistory(operation, f"it overlaps another call of the same client, {before}")

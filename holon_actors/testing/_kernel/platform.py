@@ -119,7 +119,7 @@ class SimPlatform:
             return SimCell
         if dispatcher in ("thread", "process"):
             raise RealWorldRefused(f'dispatcher="{dispatcher}"', _THREADS)
-        raise ConfigError(f'dispatcher={dispatcher!r}: "loop" or "thread"')
+        raise ConfigError(f'dispatcher={dispatcher!r}: expected "loop" or "thread"')
 
     def silence(self) -> None:
         """Let no actor run again."""

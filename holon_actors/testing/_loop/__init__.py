@@ -1,3 +1,3 @@
-"""The event loop of a simulation: virtual time, the order of callbacks, refused operations, and the
-lives of nodes. Of actors it knows only the names of references.
+"""The event loop of a simulation: virtual time, the order of callbacks, rejected operations, and
+the lifecycles of nodes. It knows nothing about actors except the names of references.
 """

@@ -64,9 +64,9 @@ def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
     except UnhandledErrors as more:
         for context in more.contexts:
             if context.get("exception") is not error:
-                error.add_note(f"unhandled besides: {describe_context(context)}")
+                error.add_note(f"also unhandled: {describe_context(context)}")
     except (SimulationDeadlock, StepLimitReached, TimeLimitReached) as more:
-        error.add_note(f"and while the rest was cancelled: {more}")
+        error.add_note(f"while cancelling the remaining tasks: {more}")
 
 
 def _wind_down(loop: SimLoop) -> None:
@@ -77,7 +77,7 @@ def _wind_down(loop: SimLoop) -> None:
     failures = loop.take_failures()
     for task in loop.tasks:
         if task.done() and has_unhandled_error(task):
-            message = f"the error of {task.get_name()} was never taken"
+            message = f"the error of {task.get_name()} was never retrieved"
             failures.append({"message": message, "exception": task.exception(), "task": task})
     if failures:
         raise UnhandledErrors(failures)

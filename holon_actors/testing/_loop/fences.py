@@ -14,8 +14,8 @@ from holon_actors.testing.errors import RealWorldRefused
 _SOCKETS = "give the program an in-memory stand-in, such as a pair of asyncio.Queue"
 _READY = "wait for an asyncio.Event or asyncio.Queue that the simulated other side fills"
 _THREADS = "call the function itself, after asyncio.sleep() for the time that it would take"
-_PROCESSES = "start a task that plays the process"
-_SIGNALS = "call the handler where the signal would come, by loop.call_later()"
+_PROCESSES = "start a task that simulates the process"
+_SIGNALS = "call the handler with loop.call_later() at the time of the signal"
 
 _REFUSED = {
     _THREADS: ("run_in_executor", "set_default_executor"),

@@ -1,3 +1,3 @@
-"""Causes the faults of a fault plan: the times, the faults as values, and the object that carries
-them out.
+"""Injects the faults of a fault plan: their timing, the faults as values, and the object that
+applies them.
 """

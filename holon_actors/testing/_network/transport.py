@@ -95,7 +95,7 @@ class SimTransport:
 
     def _must_be_alive(self) -> None:
         if not self.alive:
-            raise TransportClosed("the transport is not started, or closed")
+            raise TransportClosed("the transport has not been started, or is closed")
 
     def answering(self, connection: SimConnection) -> SimChannel:
         """Return this node's end of a connection that another node has dialled."""

@@ -74,7 +74,7 @@ class SimNodes:
             node = SimNode(name, start, options)
             self._begin(node)
         elif (start is not None and start is not node.start) or options:
-            raise ConfigError(f"node {name!r} exists: start= and options belong to its first use")
+            raise ConfigError(f"node {name!r} already exists: pass start= and options on first use")
         return node.system
 
     def _begin(self, node: SimNode) -> None:
@@ -150,7 +150,7 @@ class SimNodes:
         """
         node = self._known(name)
         if drift is not None and drift <= -1:
-            raise ConfigError(f"drift={drift}: a clock that gains less than -1 s a second stands")
+            raise ConfigError(f"drift={drift}: expected a number above -1, or the clock would stop")
         drift_ppb = None if drift is None else round(drift * _NS)
         self._loop.skew(node.life, round(offset * _NS), drift_ppb)
         pace = "" if drift is None else f", {drift:+g} s a second"

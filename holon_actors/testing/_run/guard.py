@@ -36,8 +36,8 @@ _EPOCH_NS = 946_684_800_000_000_000
 
 _SLEEP = "await asyncio.sleep(), which takes no real time"
 _THREADS = "call the function itself, after asyncio.sleep() for the time that it would take"
-_SOCKETS = "let nodes talk by messages, or give the program an in-memory stand-in"
-_PROCESSES = "start a task or a node that plays the process"
+_SOCKETS = "let nodes communicate by messages, or give the program an in-memory stand-in"
+_PROCESSES = "start a task or a node that simulates the process"
 _FILES = "write to sim.disk(node), which loses what a real disk would lose"
 _WRITING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND
 

@@ -1,1 +1,3 @@
-"""Texts for values, the same in every process and on every version of Python."""
+"""String representations of values that are the same in every process and on every version of
+Python.
+"""

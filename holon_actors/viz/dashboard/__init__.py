@@ -1,4 +1,4 @@
-"""A page that shows a running system live: `Dashboard`, and `holon dashboard`."""
+"""A live web page for a running system: `Dashboard`, and `holon dashboard`."""
 
 from holon_actors.viz.dashboard.dashboard import Dashboard
 

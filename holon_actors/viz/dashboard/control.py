@@ -45,4 +45,4 @@ def request_of(order: Any) -> Any:
             return StopTrace(number)
         case {"do": "tell", "path": str(path), "message": str(text)}:
             return Deliver(path, text, False, _TIMEOUT_S)
-    raise ValueError("this is no order")
+    raise ValueError("not a valid command")

@@ -79,7 +79,7 @@ class PageServer:
     async def _news(self, request: web.Request) -> web.StreamResponse:
         """Send what changes, as server-sent events."""
         if self.open_pages >= PAGES_MAX:
-            return web.Response(status=503, text=f"{PAGES_MAX} pages are open already")
+            return web.Response(status=503, text=f"{PAGES_MAX} pages are already open")
         feed = Feed(Cursor.parse(request.headers.get("Last-Event-ID") or request.query_string))
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream", **HEADERS})
         self.open_pages += 1
@@ -123,7 +123,7 @@ class PageServer:
 
     async def _control(self, request: web.Request) -> web.Response:
         if not self._allows(request):
-            return web.json_response({"error": "a valid token is needed"}, status=403)
+            return web.json_response({"error": "a valid token is required"}, status=403)
         try:
             order = request_of(json.loads(await request.read()))
         except ValueError as error:
@@ -155,7 +155,7 @@ class _Guard:
         if not names_loopback(request.headers.get("Host", "")):
             return "open the dashboard as http://127.0.0.1"
         if request.path not in self._files and not await self._is_ours(request.transport):
-            return "the dashboard answers only the user that runs it"
+            return "the dashboard responds only to the user who runs it"
         return ""
 
     async def _is_ours(self, transport: asyncio.Transport | None) -> bool:

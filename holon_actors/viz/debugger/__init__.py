@@ -1,4 +1,4 @@
-"""The debugger of flows: breakpoints, steps, history and recordings."""
+"""The flow debugger: breakpoints, stepping, history and recordings."""
 
 from holon_actors.viz.debugger.breakpoints import Breakpoint
 from holon_actors.viz.debugger.debugger import Debugger

@@ -19,7 +19,7 @@ __all__ = ["Breakpoint", "hit_by", "hit_by_error"]
 @wire_named("holon_actors.viz.debugger.breakpoints.Breakpoint")
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Breakpoint:
-    """Stops a flow before a node, or after an error.
+    """Pauses a flow before a node, or after an error.
 
     `node` is the name of a node or its id in `Flow.graph()`, and None for any; `tag` is one of the
     node's tags.

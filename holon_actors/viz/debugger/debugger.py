@@ -25,12 +25,12 @@ class Debugger:
     """Runs a flow node by node.
 
     The flow runs where an engine would run it: on the event loop if it is async, else in a thread.
-    While it is paused, everything else runs on, also its other branches, and its time limits stand
-    still. Nodes are those of `flow.graph()`: flows that a function calls in its own code are part
-    of that function.
+    While the flow is paused, its timeouts are suspended and everything else keeps running,
+    including its other branches. Nodes are those of `flow.graph()`: flows that a function calls in
+    its own code are part of that function.
 
-    `step`, `step_into`, `step_out`, `resume` and `run_to` act at once. They return an awaitable
-    that is done at the next pause or at the end, and whose result is the state.
+    `step`, `step_into`, `step_out`, `resume` and `run_to` take effect immediately. They return an
+    awaitable that resolves to the state when the flow next pauses or finishes.
 
     Args:
         flow: The flow to debug.
@@ -41,7 +41,7 @@ class Debugger:
 
     def __init__(self, flow: Flow[Any, Any], *, history_limit: int = 10_000) -> None:
         if not isinstance(flow, Flow):
-            raise ConfigError(f"Debugger({flow!r}): expected a flow; make one with flow(...)")
+            raise ConfigError(f"Debugger({flow!r}): expected a flow; create one with flow(...)")
         place_of(flow)
         self.flow = flow
         self._history_limit = history_limit
@@ -68,20 +68,22 @@ class Debugger:
         tag: str | None = None,
         on_error: bool = False,
     ) -> Breakpoint:
-        """Stop the flow before a node, or after an error. Works at any time, also while it runs.
+        """Pause the flow before a node, or after an error. Works at any time, even while the flow
+        is running.
 
         Args:
-            node: The node's name, or its id in `flow.graph()`. All nodes with this name stop.
-            when: Stop only if this is true for the value that is about to enter the node; with
-                `on_error`, for the error. If it raises, the flow stops, too.
-            tag: Stop at the nodes with this tag.
-            on_error: Stop where an error is raised, before `retry` and the like see it.
+            node: The node's name, or its id in `flow.graph()`. The breakpoint applies to all nodes
+                with this name.
+            when: Pause only if this is true for the value that is about to enter the node; with
+                `on_error`, for the error. If it raises, the flow pauses too.
+            tag: Pause at the nodes with this tag.
+            on_error: Pause where an error is raised, before `retry` and the like see it.
 
-        Raises `NoSuchNode` for a node or tag that the flow does not have, and `ConfigError` if
-        there is nothing to stop at.
+        Raises `NoSuchNode` for a node or tag that the flow does not have, and `ConfigError` if none
+        of `node`, `tag` and `on_error` is given.
         """
         if node is None and tag is None and not on_error:
-            raise ConfigError("set_breakpoint(): give a node, tag=... or on_error=True")
+            raise ConfigError("set_breakpoint(): pass a node, tag=... or on_error=True")
         return self._add(Breakpoint(node=node, tag=tag, on_error=on_error, when=when))
 
     def _add(self, added: Breakpoint) -> Breakpoint:
@@ -106,12 +108,13 @@ class Debugger:
     # --- running ---
 
     async def run(self, value: Any = None, *, stop_first: bool = False) -> DebugState:
-        """Run the flow on `value`, until its first pause or its end, and return the state.
+        """Run the flow on `value`, until it first pauses or finishes, and return the state.
 
         An error of the flow is not raised: the status is then "failed", and `result` raises it. The
-        flow may be run again once it has ended. With `stop_first` it pauses before anything runs.
+        flow may be run again once it has finished. With `stop_first` it pauses before anything
+        runs.
 
-        Raises `FlowInputError`, and `StillRunning` if a run has not ended.
+        Raises `FlowInputError`, and `StillRunning` if a run has not finished.
         """
         if self._launched is not None and self._outcome is None:
             raise StillRunning("run()", self.state.status)
@@ -122,8 +125,8 @@ class Debugger:
         return await self._stopped()
 
     def step(self) -> Awaitable[DebugState]:
-        """Run the current node, with all that is in it, and stop at the next one. At the outermost
-        node it is the same as `step_into`.
+        """Run the current node, including its nested nodes, and pause at the next one. At the
+        outermost node it is the same as `step_into`.
 
         Raises `NotPaused`.
         """
@@ -134,14 +137,15 @@ class Debugger:
         return self.step()
 
     def step_into(self) -> Awaitable[DebugState]:
-        """Stop at the first node within the current one. A function is run whole, as by `step`.
+        """Pause at the first node inside the current one. For a function, this is the same as
+        `step`.
 
         Raises `NotPaused`.
         """
         return self._go_on("step_into()", step=True, into=True)
 
     def step_out(self) -> Awaitable[DebugState]:
-        """Run to the end of the composition around the current node, and stop at the next node.
+        """Run to the end of the enclosing composition, and pause at the next node.
 
         Raises `NotPaused`.
         """
@@ -158,7 +162,7 @@ class Debugger:
         return self.resume()
 
     def pause(self) -> Awaitable[DebugState]:
-        """Stop a running flow at the next node that it enters, in any branch."""
+        """Pause a running flow at the next node that it enters, in any branch."""
         with self._runner.lock:
             if self.state.status == "running":
                 self._control.pause_next()
@@ -178,11 +182,13 @@ class Debugger:
             self._first_edited = self._first_edited or pause.run
 
     async def wait(self) -> DebugState:
-        """Wait for the next pause or the end if the flow is running, and return the state."""
+        """If the flow is running, wait until it pauses or finishes, and return the state."""
         return await self._stopped()
 
     async def stop(self) -> None:
-        """Cancel the flow and wait for its end. A function that runs in a thread ends first."""
+        """Cancel the flow and wait until it has stopped. A function that is running in a thread
+        finishes first.
+        """
         if self._launched is None or self._outcome is not None:
             return
         self._launched.abandon()
@@ -204,7 +210,7 @@ class Debugger:
 
     @property
     def state(self) -> DebugState:
-        """Where the flow is."""
+        """The flow's current status and position."""
         if self._outcome is not None:
             succeeded, result = self._outcome
             if succeeded:
@@ -226,8 +232,8 @@ class Debugger:
 
     @property
     def result(self) -> Any:
-        """The result of the flow. Raises the flow's error if it failed, and `StillRunning` before
-        its end.
+        """The result of the flow. Raises the flow's error if it failed, and `StillRunning` if the
+        flow has not finished.
         """
         if self._outcome is None:
             raise StillRunning("there is no result yet", self.state.status)
@@ -243,7 +249,9 @@ class Debugger:
             return tuple(self._control.history)
 
     def recording(self) -> Recording:
-        """Return the run as data, to be looked at later. Raises `StillRunning` before its end."""
+        """Return the run as data, for later inspection. Raises `StillRunning` if the flow has not
+        finished.
+        """
         if self._outcome is None:
             raise StillRunning("there is no recording yet", self.state.status)
         name, edited = self.flow.meta.name, self._first_edited

@@ -42,7 +42,7 @@ class NotPaused(DebuggerError, RuntimeError):
 
 @wire_named("holon_actors.viz.debugger.errors.StillRunning")
 class StillRunning(DebuggerError, RuntimeError):
-    """The flow has not ended. Wait for its end, or call `stop()`."""
+    """The flow has not finished. Wait for it, or call `stop()`."""
 
     def __init__(self, wanted: str, status: str) -> None:
         super().__init__(f"{wanted}: the flow is {status}")
@@ -51,4 +51,4 @@ class StillRunning(DebuggerError, RuntimeError):
 
 @wire_named("holon_actors.viz.debugger.errors.RecordingError")
 class RecordingError(DebuggerError, ValueError):
-    """A recording cannot be read, or does not make a test case."""
+    """A recording cannot be read, or cannot be converted to a test case."""

@@ -28,9 +28,7 @@ def place_of(flow: Flow[Any, Any]) -> str:
     """Return "loop" or "thread". Raises `WrongIsolation` for a flow of another process."""
     isolation = flow.meta.isolation
     if isolation == "process":
-        reason = (
-            "a debugger sees its own process only; debug flow.with_meta(isolation='thread') instead"
-        )
+        reason = "the debugger works in one process only; debug flow.with_meta(isolation='thread')"
         raise WrongIsolation(flow.meta.name, isolation, reason)
     if isolation == "auto":
         return "loop" if flow.is_async else "thread"

@@ -55,7 +55,7 @@ class NodeRun:
 
     @property
     def depth(self) -> int:
-        """The number of nodes around this one."""
+        """The number of enclosing nodes."""
         return sum(1 for _ in self.line()) - 1
 
     def _succeed(self, result: Any) -> None:
@@ -76,7 +76,7 @@ class NodeRun:
         return any(each is error for each in self._raised_within)
 
     def line(self) -> Iterator[NodeRun]:
-        """Yield this run and those around it, innermost first."""
+        """Yield this run and its enclosing runs, innermost first."""
         run: NodeRun | None = self
         while run is not None:
             yield run

@@ -11,8 +11,8 @@ __all__ = ["Playback"]
 class Playback:
     """A position in a recording, from the first node that was entered to the last.
 
-    `step`, `step_into`, `step_out` and `run_to` move as those of `Debugger` do, and `back` returns
-    to the node before. They return the run that they arrive at, or None at the end.
+    `step`, `step_into`, `step_out` and `run_to` move as those of `Debugger` do, and `back` moves to
+    the previous node. They return the run that they arrive at, or None at the end.
     """
 
     def __init__(self, recording: Recording) -> None:
@@ -30,7 +30,7 @@ class Playback:
 
     @property
     def stack(self) -> tuple[RecordedRun, ...]:
-        """The runs around the current one and its own, outermost first."""
+        """The enclosing runs and the current run, outermost first."""
         return tuple(reversed(self._line(self.current)))
 
     def step_into(self) -> RecordedRun | None:
@@ -44,12 +44,12 @@ class Playback:
         return self.step_into() if run is None or run.parent is None else self._leave(run)
 
     def step_out(self) -> RecordedRun | None:
-        """Go to the first node after the composition around the current one."""
+        """Go to the first node after the enclosing composition."""
         line = self._line(self.current)
         return self._leave(line[1] if len(line) > 1 else self.current)
 
     def back(self) -> RecordedRun | None:
-        """Go to the node that was entered before."""
+        """Go to the previous node that was entered."""
         self._at = max(self._at - 1, 0)
         return self.current
 

@@ -34,7 +34,7 @@ _FORMAT = 1
 @wire_named("holon_actors.viz.debugger.recording.RecordedRun")
 @dataclass(frozen=True, kw_only=True)
 class RecordedRun:
-    """A run of a node, in plain values. `parent` is the number of the run around it."""
+    """A run of a node, in plain values. `parent` is the number of the enclosing run."""
 
     number: int
     node: str
@@ -48,7 +48,7 @@ class RecordedRun:
 
     @classmethod
     def of(cls, run: NodeRun) -> Self:
-        """Return a run as it is now."""
+        """Return a snapshot of a run."""
         return cls(
             number=run.number,
             node=run.node,
@@ -84,8 +84,8 @@ class Recording:
         *,
         edited: NodeRun | None = None,
     ) -> Self:
-        """Return the recording of a run that has ended. `edited` is a run whose value was edited,
-        as `history` may not have it any more.
+        """Return the recording of a finished run. `edited` is a run whose value was edited, because
+        `history` may no longer contain it.
         """
         history = tuple(history)
         succeeded, result = outcome
@@ -99,7 +99,7 @@ class Recording:
             if succeeded:
                 plain(result)
         except ResultNotJson as error:
-            problem = problem or f"its values have no JSON form ({error.reason})"
+            problem = problem or f"its values cannot be serialized as JSON ({error.reason})"
         return cls(
             flow=flow,
             input=given,
@@ -112,10 +112,10 @@ class Recording:
     def test_case(self, name: str | None = None) -> dict[str, Any]:
         """Return the run as a case for `holon test`, with its input and its result or error.
 
-        Raises `RecordingError` if a value was edited, or has no JSON form.
+        Raises `RecordingError` if a value was edited, or cannot be serialized as JSON.
         """
         if self.no_case:
-            raise RecordingError(f"the run makes no test case: {self.no_case}")
+            raise RecordingError(f"cannot create a test case from the run: {self.no_case}")
         outcome = {"expected": self.result} if self.error is None else {"error": self.error}
         return {"name": name or f"recorded {self.flow}", "input": self.input, **outcome}
 
@@ -130,14 +130,14 @@ class Recording:
         try:
             content = with_bytes_texts(json.loads(mark_bytes(Path(path).read_text("utf-8"))))
         except ValueError as error:
-            raise RecordingError(f"{str(path)!r} is no recording: {error}") from None
+            raise RecordingError(f"{str(path)!r} is not a recording: {error}") from None
         if not isinstance(content, dict) or content.pop("format", None) != _FORMAT:
-            raise RecordingError(f"{str(path)!r} is no recording of format {_FORMAT}")
+            raise RecordingError(f"{str(path)!r} is not a recording of format {_FORMAT}")
         try:
             runs = tuple(_known(RecordedRun, each) for each in content.pop("runs"))
             return cls(runs=runs, **{name: content[name] for name in _NAMES})
         except (KeyError, TypeError, AttributeError) as error:
-            raise RecordingError(f"{str(path)!r} is no recording: {error!r}") from None
+            raise RecordingError(f"{str(path)!r} is not a recording: {error!r}") from None
 
 
 _NAMES = tuple(each.name for each in fields(Recording) if each.name != "runs")

@@ -14,7 +14,9 @@ __all__ = ["DebugState"]
 @wire_named("holon_actors.viz.debugger.state.DebugState")
 @dataclass(frozen=True, kw_only=True)
 class DebugState:
-    """The state of a debugger. All but `status` and `error` are for a paused flow."""
+    """The state of a debugger. Fields other than `status` and `error` apply only to a paused
+    flow.
+    """
 
     status: Literal["new", "running", "paused", "done", "failed"]
     node: str | None = None  # the name of the node that the flow has stopped at
@@ -26,5 +28,5 @@ class DebugState:
 
     @property
     def stack(self) -> tuple[str, ...]:
-        """The names of the nodes around the current one and its own, outermost first."""
+        """The names of the enclosing nodes and the current node, outermost first."""
         return tuple(run.node for run in self.frames)

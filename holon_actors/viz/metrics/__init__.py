@@ -1,1 +1,1 @@
-"""The metrics of Holon for Prometheus, and reports of runs."""
+"""Holon's Prometheus metrics, and run reports."""

@@ -19,11 +19,11 @@ __all__ = ["metrics_registry"]
 
 
 def metrics_registry(system: ActorSystem) -> CollectorRegistry:
-    """Return the registry of an actor system, which has the metrics of all that runs on it. There
-    is one for each system, and the same call returns it again.
+    """Return the Prometheus registry of an actor system, with the metrics of everything that runs
+    on the system. Repeated calls return the same registry.
 
-    Metrics of your own are made with `registry=`. Raises `MissingExtra` without
-    `prometheus-client`.
+    To add your own metrics, pass it as `registry=` when you create them. Raises `MissingExtra`
+    without `prometheus-client`.
     """
     try:
         from holon_actors.viz.metrics.collecting import registry_of  # noqa: PLC0415  # an extra

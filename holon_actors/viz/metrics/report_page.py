@@ -59,11 +59,11 @@ def page(report: RunReport) -> str:
 <h2>When each node ran</h2>
 <p>From the start to {_ms(report.duration)}.</p>
 <table>
-<tr><th>node</th><th>runs</th><th>failed</th><th>in all</th><th>by itself</th><th></th></tr>
+<tr><th>node</th><th>runs</th><th>failed</th><th>total time</th><th>self time</th><th></th></tr>
 {"".join(timeline)}
 </table>
-<h2>How long single runs took</h2>
-<p>From 0 to {_ms(slowest)}. The marks are half, nine tenths and 99 of 100 of the runs.</p>
+<h2>Duration of individual runs</h2>
+<p>From 0 to {_ms(slowest)}. The marks are the 50th, 90th and 99th percentiles.</p>
 <table>
 <tr><th>node</th><th>p50</th><th>p90</th><th>p99</th><th></th></tr>
 {"".join(spread)}

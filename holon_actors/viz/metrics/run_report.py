@@ -29,7 +29,7 @@ PERCENTILES = (50, 90, 99)
 @wire_named("holon_actors.viz.metrics.run_report.NodeReport")
 @dataclass(frozen=True, kw_only=True)
 class NodeReport(NodeTime):
-    """The times of all runs of one node. Percentiles are of single runs, in seconds."""
+    """The times of all runs of one node. Percentiles are of individual runs, in seconds."""
 
     p50_s: float
     p90_s: float
@@ -40,9 +40,10 @@ class NodeReport(NodeTime):
 @wire_named("holon_actors.viz.metrics.run_report.RunReport")
 @dataclass(frozen=True, kw_only=True)
 class RunReport:
-    """A run of a flow: how it ended, and the times of its nodes. Times are in seconds.
+    """A run of a flow: its outcome, and the times of its nodes. Times are in seconds.
 
-    `spans` are those of a trace. `error` is the text of the error that ended the run, or "".
+    `spans` are those of a trace. `error` is the message of the error that the run failed with, or
+    "".
     """
 
     flow: str
@@ -53,12 +54,14 @@ class RunReport:
 
     @classmethod
     def of(cls, execution: Execution[Any]) -> RunReport:
-        """Return the report of an execution that has ended, and was submitted with `trace=True`.
-        Raises `ConfigError`.
+        """Return the report of a finished execution that was submitted with `trace=True`. Raises
+        `ConfigError`.
         """
         trace = execution.trace
         if trace is None or not execution.done():
-            raise ConfigError("RunReport.of(execution): one with trace=True that has ended")
+            raise ConfigError(
+                "RunReport.of(execution): expected a finished execution with trace=True"
+            )
         error = "cancelled" if execution.cancelled() else execution.exception()
         spans = trace.spans
         return cls(
@@ -78,7 +81,7 @@ class RunReport:
         return [_node(node, runs[node.path]) for node in node_times(self.spans)]
 
     def data(self) -> dict[str, Any]:
-        """Return the report in JSON form."""
+        """Return the report as JSON-serializable data."""
         return {
             "flow": self.flow,
             "duration_s": self.duration,
@@ -102,18 +105,18 @@ class RunReport:
         return "\n".join([self.summary(), "", *table, *(["", *errors] if errors else []), ""])
 
     def summary(self) -> str:
-        """Return a line about the whole run."""
+        """Return a one-line summary of the run."""
         attempts = "" if self.attempts == 1 else f" in {self.attempts} attempts"
         ended = f"failed with {self.error}" if self.error else "succeeded"
         return f"{self.flow} {ended} after {self.duration:.3f} s{attempts}"
 
     def html(self) -> str:
-        """Return the report as a page that needs nothing else, with plots."""
+        """Return the report as a self-contained HTML page with plots."""
         return page(self)
 
     def write(self, file: str | os.PathLike[str]) -> None:
-        """Write the report in the format that the file's name tells: .html, .json or .txt. Raises
-        `ConfigError` for others, and `OSError`.
+        """Write the report in the format that the file extension selects: .html, .json or .txt.
+        Raises `ConfigError` for others, and `OSError`.
         """
         Path(file).write_text(self.formatted(Path(file).suffix), encoding="utf-8")
 
@@ -126,7 +129,9 @@ class RunReport:
                 return json.dumps(self.data(), indent=2) + "\n"
             case ".txt":
                 return self.text()
-        raise ConfigError(f"a report is FILE.html, FILE.json or FILE.txt, not {suffix or 'that'}")
+        raise ConfigError(
+            f"a report must be FILE.html, FILE.json or FILE.txt; got {suffix or 'no extension'}"
+        )
 
 
 def percentile(values: Sequence[float], percent: float) -> float:

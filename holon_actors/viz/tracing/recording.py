@@ -27,14 +27,14 @@ _logger = logging.getLogger("holon_actors")
 
 
 class SpanExporter(Protocol):
-    """Takes spans that have ended. `export` must not block; any thread may call it. Its first error
-    is logged, and none reaches the program.
+    """Receives finished spans. `export` must not block; any thread may call it. Its first error is
+    logged, and none reaches the program.
     """
 
     def export(self, span: SpanRecord) -> None: ...
 
     def close(self) -> None:
-        """Send what is left. May block for some seconds."""
+        """Flush the remaining spans. May block for several seconds."""
         ...
 
 
@@ -42,15 +42,16 @@ class TraceRecorder:
     """Records the traces of one or more actor systems during an `async with` or `with` block.
 
     A trace has a span for each node of a flow, each message in its handler, and each call to
-    another host, and goes on there if a recorder runs there too. Without a recorder nothing is paid
-    for traces.
+    another host, and continues on that host if a recorder runs there too. Without a recorder,
+    tracing has no overhead.
 
-    - `sample`: the share of traces that are recorded, from 0 to 1, drawn where a trace begins.
+    - `sample`: the share of traces that are recorded, from 0 to 1, decided where a trace starts
+      (head sampling).
     - `otlp`: the URL of a collector, such as "http://127.0.0.1:4318". Needs the extra `viz`.
-    - `exporter`: any other object that takes the spans, see `SpanExporter`.
-    - `file`: a file for Perfetto or `chrome://tracing`, written at the end.
+    - `exporter`: any other object that receives the spans, see `SpanExporter`.
+    - `file`: a file for Perfetto or `chrome://tracing`, written when the recorder stops.
 
-    `spans` has the last 100,000 spans. Raises `ConfigError` and `MissingExtra`.
+    `spans` holds the last 100,000 spans. Raises `ConfigError` and `MissingExtra`.
     """
 
     def __init__(
@@ -62,9 +63,9 @@ class TraceRecorder:
         file: str | os.PathLike[str] | None = None,
     ) -> None:
         if not systems or not all(isinstance(system, ActorSystem) for system in systems):
-            raise ConfigError("TraceRecorder(system): the actor system whose traces to record")
+            raise ConfigError("TraceRecorder(system): expected an actor system to record")
         if not 0 <= sample <= 1:
-            raise ConfigError(f"TraceRecorder(sample={sample}): from 0 to 1")
+            raise ConfigError(f"TraceRecorder(sample={sample}): expected a number from 0 to 1")
         self._systems = systems
         self._sample = sample
         self._file = file
@@ -78,18 +79,20 @@ class TraceRecorder:
 
     @property
     def spans(self) -> tuple[SpanRecord, ...]:
-        """The spans that have ended, in the order of their ends."""
+        """The finished spans, in the order in which they finished."""
         return tuple(self._spans)
 
     def text(self) -> str:
-        """Return the traces as text: a tree for each, with a line that shows when each part ran."""
+        """Return the traces as text: a tree for each, with a bar that shows when each span ran."""
         return trace_text(self._spans)
 
     def start(self) -> None:
-        """Record from now on. Raises `ConfigError` if another recorder does."""
+        """Start recording. Raises `ConfigError` if another recorder is already recording the
+        system.
+        """
         for system in self._systems:
             if system._tracer is not None:
-                raise ConfigError(f"the traces of {system.name} are being recorded already")
+                raise ConfigError(f"the traces of {system.name} are already being recorded")
         self._exporters = self._given + ([] if self._otlp is None else [OtlpExporter(self._otlp)])
         self._is_recording = True
         for system in self._systems:
@@ -114,10 +117,12 @@ class TraceRecorder:
             except Exception:  # else the handler of the span would fail
                 if not self._has_warned:
                     self._has_warned = True
-                    _logger.exception("an exporter of spans has failed")
+                    _logger.exception("a span exporter failed")
 
     def stop(self) -> None:
-        """Record no more, send what is left, and write the file. Does nothing unless it records."""
+        """Stop recording, flush the remaining spans, and write the file. Does nothing if the
+        recorder is not running.
+        """
         if self._untrace():
             self._finish()
 

@@ -8,7 +8,7 @@ export function showFindings(section, container, found, onPath) {
   section.dataset.level = level;
   const heading = section.querySelector("h2");
   const title = found.length
-    ? `${plural(found.length, "thing")} to look at`
+    ? plural(found.length, "problem")
     : "Nothing needs attention";
   if (heading.textContent !== title) heading.textContent = title;
   fill(

@@ -39,7 +39,7 @@ export class Control {
     this.token = token;
     await this.check();
     find("token").value = "";
-    find("token-error").textContent = this.allowed ? "" : "This is not the token.";
+    find("token-error").textContent = this.allowed ? "" : "Invalid token.";
     if (!this.allowed) return;
     sessionStorage.setItem(KEY, token);
     this.dialog.close();

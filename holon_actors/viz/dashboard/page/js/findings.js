@@ -26,8 +26,8 @@ export function findings({ actors, parts, trouble, events, now }) {
 function ofSystem(trouble) {
   if (!trouble) return [];
   if (trouble.kind === "lost")
-    return [{ level: "bad", title: "The system does not answer", text: trouble.text }];
-  const who = trouble.path ? `${trouble.path} is handling ${trouble.message}` : "not by an actor";
+    return [{ level: "bad", title: "The system is not responding", text: trouble.text }];
+  const who = trouble.path ? `${trouble.path} is handling ${trouble.message}` : "not caused by an actor";
   return [
     {
       level: "bad",
@@ -60,11 +60,11 @@ function ofActors(actors, blocking) {
       `${row.path} is paused`,
       plural(row.unread, "unread message"),
     ]),
-    ...gathered(stuck, "bad", "stuck at a message", (row, age) => [
+    ...gathered(stuck, "bad", "stuck on a message", (row, age) => [
       `${row.path} has been handling ${row.handling} for ${duration(age)}`,
-      row.unread ? `${plural(row.unread, "message")} waiting behind it` : "nothing waits behind it",
+      row.unread ? `${plural(row.unread, "message")} waiting behind it` : "no messages waiting",
     ]),
-    ...gathered(behind, "warn", "behind with messages", (row, age) => [
+    ...gathered(behind, "warn", "falling behind", (row, age) => [
       `${row.path} is behind: ${plural(row.unread, "unread message")}`,
       `the oldest has waited for ${duration(age)}`,
     ]),
@@ -96,26 +96,26 @@ function ofEvents(events, now) {
   const recent = events.filter((event) => now - event.at < RECENT_S);
   const failures = latestByPath(recent, "ActorFailed").map(([path, event, times]) => ({
     level: "warn",
-    title: `${path} failed ${times === 1 ? "once" : `${count(times)} times`} lately`,
+    title: `${path} failed ${times === 1 ? "once" : `${count(times)} times`} recently`,
     text: event.text.trimEnd().split("\n").pop(),
     path,
   }));
   const letters = latestByPath(recent, "DeadLetter").map(([path, event, times]) => ({
     level: "warn",
-    title: `${plural(times, "dead letter")} to ${path} lately`,
+    title: `${plural(times, "dead letter")} to ${path} recently`,
     text: event.text,
     path,
   }));
   const blocking = latestByPath(recent, "BlockingHandler").map(([path, event]) => ({
     level: "warn",
-    title: `${path} has held up all others lately`,
+    title: `${path} blocked the event loop recently`,
     text: event.text,
     path,
   }));
   return [
-    ...first(failures, "failed lately"),
-    ...first(blocking, "held up all others lately"),
-    ...first(letters, "got dead letters lately"),
+    ...first(failures, "failed recently"),
+    ...first(blocking, "blocked the event loop recently"),
+    ...first(letters, "got dead letters recently"),
   ];
 }
 
@@ -146,7 +146,7 @@ function ofFlows(engines) {
     .map(({ found }) => ({
       level: "warn",
       title: `Engine ${found.name} is full: ${plural(found.stats.queued, "flow")} waiting`,
-      text: `${found.stats.running} of ${found.stats.max_concurrency} slots are at work`,
+      text: `${found.stats.running} of ${found.stats.max_concurrency} slots in use`,
     }));
 }
 

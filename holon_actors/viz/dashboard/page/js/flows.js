@@ -55,7 +55,7 @@ export class Flows {
 
 function engineLine({ name, stats }) {
   const numbers = [
-    `${stats.running} of ${plural(stats.max_concurrency, "slot")} at work`,
+    `${stats.running} of ${plural(stats.max_concurrency, "slot")} in use`,
     `${count(stats.queued)} waiting`,
     `${count(stats.succeeded)} done`,
     stats.failed && `${count(stats.failed)} failed`,
@@ -67,7 +67,7 @@ function engineLine({ name, stats }) {
     min: 0,
     max: stats.max_concurrency,
     value: stats.running,
-    "aria-label": `Slots of ${name} at work`,
+    "aria-label": `Slots of ${name} in use`,
   });
   return h("p", { class: "engine" }, h("b", {}, name), busy, numbers.filter(Boolean).join(" · "));
 }

@@ -18,8 +18,8 @@ const STATES = {
   live: "live",
   wait: "connecting",
   blocked: "event loop blocked",
-  away: "no answer",
-  silent: "silent: its event loop may be blocked",
+  away: "not responding",
+  silent: "no updates: the event loop may be blocked",
   lost: "connection lost",
   frozen: "frozen",
 };
@@ -51,7 +51,7 @@ function take(news) {
     const shown = actors.rows.size;
     find("partial").textContent =
       actors.total > shown
-        ? `Shown are ${count(shown)} of ${count(actors.total)} actors: the first, and those with messages.`
+        ? `Showing ${count(shown)} of ${count(actors.total)} actors: the first ones, and those with messages.`
         : "";
   }
   if (news.events) addEvents(news.events, news.anew);

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 
-const LAST = "Messages that it has not read become dead letters.";
+const LAST = "Its unread messages become dead letters.";
 const WARNINGS = { stop: LAST, kill: `Its current message is cancelled. ${LAST}` };
 const NAMES = { pause: "Pause", resume: "Resume", step: "Step", stop: "Stop", kill: "Kill" };
 

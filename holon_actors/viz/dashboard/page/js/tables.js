@@ -58,7 +58,7 @@ export function showJobs(container, coordinators) {
   else
     fill(
       container,
-      h("p", { class: "quiet" }, answered.length ? "No jobs yet." : "Another coordinator leads."),
+      h("p", { class: "quiet" }, answered.length ? "No jobs yet." : "Another coordinator is the leader."),
     );
 }
 
@@ -122,11 +122,11 @@ export function showRaft(container, members) {
   ]);
   const columns = [
     ["Group"],
-    ["Role here"],
+    ["Local role"],
     ["Leader"],
     ["Term", true],
     ["Committed", true],
-    ["To apply", true],
+    ["Unapplied", true],
     ["Members"],
   ];
   table(container, "Raft groups", columns, rows);
@@ -165,7 +165,7 @@ export function showNodes(container, members, links) {
     ["Node"],
     ["Address"],
     ["State"],
-    ["Silent", true],
+    ["Silent for", true],
     ["Unacknowledged", true],
     ["Asks", true],
   ];

@@ -9,7 +9,7 @@ export function themeButton(button) {
     if (theme === "auto") delete document.documentElement.dataset.theme;
     else document.documentElement.dataset.theme = theme;
     button.textContent = NAMES[theme];
-    button.setAttribute("aria-label", `Colours: ${NAMES[theme]}`);
+    button.setAttribute("aria-label", `Theme: ${NAMES[theme]}`);
     localStorage.setItem(KEY, theme);
   }
   const kept = localStorage.getItem(KEY);

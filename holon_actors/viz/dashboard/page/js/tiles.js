@@ -15,7 +15,7 @@ export class Tiles {
       total: new Tile("Actors", count),
       failures: new Tile("Failures", count),
       dead_letters: new Tile("Dead letters", count),
-      processor: new Tile("Processor", (share) => `${Math.round(100 * share)} %`),
+      processor: new Tile("CPU", (share) => `${Math.round(100 * share)} %`),
       memory: new Tile("Memory", bytes),
     };
     container.append(...Object.values(this.tiles).map((tile) => tile.element));

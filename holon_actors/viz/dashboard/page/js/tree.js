@@ -21,7 +21,7 @@ export class Tree {
     this.shape = -1;
     const heads = COLUMNS.map((name) => h("span", { role: "columnheader" }, name));
     this.body = h("div", { role: "rowgroup", class: "rows" });
-    this.empty = h("p", { class: "quiet empty", hidden: true }, "No actor fits.");
+    this.empty = h("p", { class: "quiet empty", hidden: true }, "No actor matches the filter.");
     this.element = h(
       "div",
       {
@@ -209,7 +209,7 @@ function number(text, kind) {
 function unread_of(row, now) {
   if (!row.unread) return number("", "unread");
   const waiting = row.oldest === null ? 0 : now - row.oldest;
-  const title = `${plural(row.unread, "unread message")}, the oldest since ${duration(waiting)}`;
+  const title = `${plural(row.unread, "unread message")}, the oldest waiting for ${duration(waiting)}`;
   // Ten times as many messages make the bar a fifth longer.
   const width = Math.min(100, 20 * (1 + Math.log10(row.unread)));
   const level = waiting > 5 ? "bad" : waiting > 1 ? "warn" : "";
