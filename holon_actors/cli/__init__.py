@@ -1,11 +1,10 @@
 """The `holon` command: a thin layer over flows, runtime and viz.
 
 `main.py` finds the command, and `commands/` has one file per command. The other modules hold what
-the commands share: exit codes, input, output, interrupts. Nothing here is meant to be imported by
-programs: what they need is in the packages below.
+the commands share: exit codes, input, output and signal handling. This package is not a public API:
+import what you need from the other packages.
 
-Rule: importing `holon_actors.cli.main` imports click and nothing heavier, so that `--help` is
-quick.
+Rule: importing `holon_actors.cli.main` imports click and nothing heavier, so that `--help` is fast.
 """
 
 __all__: list[str] = []

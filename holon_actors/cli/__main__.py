@@ -1,4 +1,4 @@
-"""Runs `python -m holon_actors.cli`, for systems where the `holon` script is not on PATH."""
+"""Runs the `holon` command as `python -m holon_actors.cli`, like `python -m holon_actors`."""
 
 from holon_actors.cli.main import main
 

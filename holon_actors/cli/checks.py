@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from importlib import import_module, metadata
 from typing import Literal
 
+from holon_actors import __version__
+
 __all__ = ["EXTRAS", "REQUIREMENTS", "Finding", "run_checks"]
 
 Status = Literal["ok", "absent", "broken"]
@@ -72,11 +74,11 @@ if sys.platform != "linux":
 # What each extra is good for. The others are for later versions.
 USES = {
     "raft": "faster Raft groups",
-    "mesh": "finding nodes by DNS and Zeroconf",
-    "http": "flows over HTTP, and finding nodes in etcd and Consul",
+    "mesh": "service discovery with DNS and Zeroconf",
+    "http": "flows over HTTP, and service discovery with etcd and Consul",
     "grpc": "flows over gRPC",
     "kafka": "flows on Kafka topics",
-    "redis": "flows on Redis streams, and what replicas share",
+    "redis": "flows on Redis streams, and state shared between replicas",
     "viz": "`holon top`, `holon dashboard`, traces for OpenTelemetry",
     "yaml": "input in YAML",
     "testing": "strategies and stateful tests for Hypothesis",
@@ -133,13 +135,10 @@ def _platform() -> Finding:
 
 
 def _holon() -> Finding:
-    try:
-        detail = metadata.version("holon-actors")
-    except metadata.PackageNotFoundError:
-        return Finding(
-            name="holon-actors", status="absent", detail="not installed, run from source"
-        )
-    return Finding(name="holon-actors", status="ok", detail=detail)
+    if not _installed("holon-actors"):
+        detail = f"{__version__}, not installed: running from source"
+        return Finding(name="holon-actors", status="absent", detail=detail)
+    return Finding(name="holon-actors", status="ok", detail=__version__)
 
 
 def _requirement(distribution: str, module: str) -> Finding:
@@ -251,7 +250,7 @@ def _process_isolation() -> str:
     pid = asyncio.run(ask_for_pid())
     if pid == os.getpid():
         raise RuntimeError("the flow ran in this process")
-    return "a worker process started, ran a flow and ended"
+    return "a worker process started, ran a flow and exited"
 
 
 def _process_actors() -> str:
@@ -266,7 +265,7 @@ def _process_actors() -> str:
 
     if asyncio.run(ask_for_pid()) == os.getpid():
         raise RuntimeError("the actor ran in this process")
-    return "an actor started in a process of its own, answered and ended"
+    return "an actor started in its own process, replied and stopped"
 
 
 def _memory_limits() -> str:
@@ -296,4 +295,4 @@ def _open_files() -> str:
     import resource  # noqa: PLC0415 - not on every platform
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return f"{soft:,} allowed, {hard:,} at most"
+    return f"soft limit {soft:,}, hard limit {hard:,}"

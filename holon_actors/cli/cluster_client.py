@@ -38,7 +38,7 @@ async def cluster_at(
     cluster: Coordinator | CoordinatorClient
     if where.startswith(BACKENDS):
         if keeps_jobs:
-            text = "a Dask or Ray cluster keeps no jobs for later; use holon run FILE --on"
+            text = "a Dask or Ray cluster does not store jobs; use holon run FILE --on"
             raise click.UsageError(f"--on {where}: {text} {where}")
         cluster = Coordinator(backend=where)
     else:
@@ -73,7 +73,7 @@ def reducer(name: str | None) -> Reduce | None:
     try:
         return known_by_name(name or "", "")
     except JobError:
-        raise click.UsageError(f"--reduce: {name!r} is none of the known functions") from None
+        raise click.UsageError(f"--reduce: {name!r} is not a known reduce function") from None
 
 
 async def run_on(

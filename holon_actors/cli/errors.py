@@ -36,7 +36,7 @@ class CommandMissing(click.UsageError):
 
 @wire_named("holon_actors.cli.errors.InputMissing")
 class InputMissing(HolonError, FileNotFoundError):
-    """A file named on the command line cannot be read: correct the path."""
+    """A file named on the command line cannot be read. Correct the path."""
 
     def __init__(self, what: str, path: str, reason: str) -> None:
         super().__init__(f"{what} {path!r}: {reason}")
@@ -47,7 +47,7 @@ class InputMissing(HolonError, FileNotFoundError):
 
 @wire_named("holon_actors.cli.errors.InputRejected")
 class InputRejected(HolonError, ValueError):
-    """The input was read but cannot be used: correct the part that `where` names."""
+    """The input was read but is invalid. `where` names the part to correct."""
 
     def __init__(self, where: str, reason: str) -> None:
         super().__init__(f"{where}: {reason}")
@@ -87,7 +87,7 @@ class FlowFailed(HolonError):
 
 @wire_named("holon_actors.cli.errors.FlowTimedOut")
 class FlowTimedOut(HolonError, TimeoutError):
-    """The time limit of `--timeout` has passed. `spans` has the spans of a traced run."""
+    """The `--timeout` has expired. `spans` has the spans of a traced run."""
 
     def __init__(self, what: str, timeout_s: float, spans: tuple[Span, ...] = ()) -> None:
         super().__init__(f"{what} did not finish within {timeout_s:g}s")
@@ -103,12 +103,12 @@ class ClusterNotFound(HolonError, LookupError):
 
 @wire_named("holon_actors.cli.errors.ClusterNotStarted")
 class ClusterNotStarted(HolonError, RuntimeError):
-    """A process of the cluster has not started, or a cluster with this name runs already."""
+    """A cluster process failed to start, or a cluster with this name is already running."""
 
 
 @wire_named("holon_actors.cli.errors.Interrupted")
 class Interrupted(HolonError):
-    """A signal ended the command, which cleaned up before it left."""
+    """A signal interrupted the command, which cleaned up before exiting."""
 
     def __init__(self, signal_number: int) -> None:
         super().__init__("interrupted")

@@ -77,7 +77,7 @@ class _Interrupts:
 
         self.signal_number = number
         if self._notice:
-            _write_stderr(f"{self._notice}; once more to end at once")
+            _write_stderr(f"{self._notice}; press Ctrl-C again to exit immediately")
         if self._loop is not None and self._task is not None and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._task.cancel)
 

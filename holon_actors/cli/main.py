@@ -16,44 +16,59 @@ from typing import Any, NoReturn, cast
 
 import click
 
+from holon_actors import __version__
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.settings import Settings
 
 __all__ = ["cli", "main"]
 
-COMMANDS = {
-    "run": "Run a flow on the actor engine and print its result.",
-    "inspect": "Show the flows of a file: signature, schemas, graph. Runs none of them.",
-    "visualize": "Draw a flow's graph as DOT, Mermaid, JSON or SVG.",
-    "test": "Run a flow against a file of test cases.",
-    "debug": "Run a flow node by node, with breakpoints.",
-    "bench": "Measure this installation: tell, ask, spawn, engine.",
-    "serve": "Serve every flow of FILE, until SIGTERM or Ctrl-C.",
-    "node": "Serve every flow of FILE to the mesh, until SIGTERM or Ctrl-C.",
-    "call": "Call SERVICE and print the result, or the items of a generator as they come.",
-    "mesh": "Show the services of a mesh: endpoints, health, breakers and latencies.",
-    "consume": "Run the flow of FILE on a Kafka topic or a Redis stream.",
-    "dlq": "List the dead letters of a group; show them, give them back to it, or drop them.",
-    "worker": "Run the tasks of coordinators, until SIGTERM or Ctrl-C.",
-    "coordinator": "Take jobs and spread their tasks over workers, until SIGTERM or Ctrl-C.",
-    "cluster": "Run a coordinator and workers on this machine, in the background.",
-    "submit": "Hand a flow and its input to a coordinator, and print the id of the job.",
-    "jobs": "List the jobs of a coordinator; show, wait for or cancel one of them.",
-    "attach": "Open a prompt at a running system, or run one COMMAND there.",
-    "ls": "List the actors below PATH (/user) of a running system.",
-    "tree": "Draw the actors of a running system as a tree.",
-    "ps": "Show the actors of a running system: mailboxes, ages, what each is at.",
-    "top": "Watch the actors of a running system, the busiest first.",
-    "dashboard": "Serve a page that shows a running system live, until SIGTERM or Ctrl-C.",
-    "tell": "Send a message to an actor of a running system.",
-    "ask": "Ask an actor of a running system, and print its answer.",
-    "stop": "End an actor of a running system, and wait until it has ended.",
-    "trace": "Follow the messages of the actors at and below PATH (/user), live.",
-    "dump": "Write one file with all that a bug report needs.",
-    "raft": "Look at the Raft groups of a running system, and change who takes part.",
-    "keygen": "Make the keys of a node for encrypted links.",
-    "doctor": "Check what is installed and what works here.",
+# The sections of `holon --help`. A command's line is the first line of its own help.
+TOPICS = {
+    "Run and test flows": {
+        "run": "Run a flow and print its result.",
+        "test": "Run a flow against a file of test cases.",
+        "debug": "Step through a flow, with breakpoints.",
+        "inspect": "Show the signature, schemas and graph of each flow in a file.",
+        "visualize": "Draw a flow's graph as DOT, Mermaid, JSON or SVG.",
+    },
+    "Serve flows": {
+        "serve": "Serve the flows of a file over HTTP, gRPC or the mesh.",
+        "node": "Serve the flows of a file as a mesh node.",
+        "call": "Call a flow in the mesh and print its result.",
+        "mesh": "Show the services of a mesh, with their health and latency.",
+        "consume": "Run a flow on each message of a Kafka topic or Redis stream.",
+        "dlq": "List, show, replay or drop messages in a dead-letter queue.",
+    },
+    "Clusters and jobs": {
+        "cluster": "Manage a local cluster that runs in the background.",
+        "coordinator": "Accept jobs and distribute their tasks to workers.",
+        "worker": "Run tasks for a coordinator.",
+        "submit": "Submit a job to a coordinator and print its ID.",
+        "jobs": "List, show, wait for or cancel jobs.",
+        "raft": "Inspect Raft groups and change their membership.",
+    },
+    "Inspect a running system": {
+        "ls": "List actors, or the systems on this machine.",
+        "tree": "Show the supervision tree.",
+        "ps": "Show each actor's state, mailbox and current message.",
+        "top": "Show a live table of actors, busiest first.",
+        "trace": "Print messages as actors handle them.",
+        "dashboard": "Serve a live web dashboard for a running system.",
+        "dump": "Write a diagnostic file for a bug report.",
+    },
+    "Control a running system": {
+        "tell": "Send a message to an actor.",
+        "ask": "Send a message to an actor and print the reply.",
+        "stop": "Stop an actor and wait until it has stopped.",
+        "attach": "Open an interactive prompt for a running system.",
+    },
+    "Set up": {
+        "keygen": "Generate a key pair for encrypted connections.",
+        "doctor": "Check the installation and its optional packages.",
+        "bench": "Benchmark this installation.",
+    },
 }
+COMMANDS = {name: line for topic in TOPICS.values() for name, line in topic.items()}
 
 COMPLETION_VARIABLE = "_HOLON_COMPLETE"
 
@@ -79,7 +94,7 @@ class HolonGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name = args[0]
         if name not in COMMANDS and not name.startswith("-"):
-            raise click.UsageError(f"no command {name!r}{_suggestion(name)}", ctx)
+            raise click.UsageError(f"unknown command {name!r}{_suggestion(name)}", ctx)
         return super().resolve_command(ctx, args)
 
     def format_commands(
@@ -88,8 +103,10 @@ class HolonGroup(click.Group):
         formatter: click.HelpFormatter,
     ) -> None:
         # The base class would import every command to get its help line.
-        with formatter.section("Commands"):
-            formatter.write_dl(list(COMMANDS.items()))
+        width = max(map(len, COMMANDS))  # the same in all sections
+        for title, commands in TOPICS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), line) for name, line in commands.items()])
 
     def main(
         self,
@@ -154,9 +171,7 @@ def _final_flush() -> None:
 
 def _show_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
     if wanted and not ctx.resilient_parsing:
-        from importlib.metadata import version  # noqa: PLC0415 - rarely needed
-
-        click.echo(f"holon {version('holon-actors')}")
+        click.echo(f"holon {__version__}")
         ctx.exit()
 
 
@@ -164,6 +179,7 @@ def _show_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool)
     cls=HolonGroup,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     invoke_without_command=True,
+    epilog="Run 'holon COMMAND --help' for more information on a command.",
 )
 @click.option(
     "--version",
@@ -171,14 +187,14 @@ def _show_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool)
     expose_value=False,
     is_eager=True,
     callback=_show_version,
-    help="Show the version and leave.",
+    help="Show the version and exit.",
 )
 @click.pass_context
 def cli(ctx: click.Context) -> None:
-    """Holon runs flows on supervised actors.
+    """Run, serve and distribute Python functions as flows on supervised actors.
 
-    Exit codes: 0 ok, 1 the flow or a test failed, 2 usage or input that does not fit, 3 file or
-    flow not found, not loadable or ambiguous, 4 unreachable, 124 timeout, 130 interrupted.
+    Exit codes: 0 success; 1 a flow or test failed; 2 usage error or invalid input; 3 file or flow
+    not found, not loadable or ambiguous; 4 unreachable; 124 timeout; 130 interrupted.
     """
     if ctx.invoked_subcommand is None:
         click.echo(ctx.get_help(), err=True)

@@ -36,7 +36,7 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
     if answered.code == Code.OK.value:
         return answered.value
     if answered.code == Code.TIMED_OUT.value:
-        raise CallTimeout(call.flow, "no answer in time", [endpoint])
+        raise CallTimeout(call.flow, "no response before the timeout", [endpoint])
     if answered.code == Code.CANCELLED.value:  # by the node, as it ended
         raise OutcomeUnknown(call.flow)
     error = rebuild(answered.error)

@@ -1,1 +1,1 @@
-"""The commands that talk to a running system: connections, options, and the text of answers."""
+"""Support for the commands that attach to a running system: connections, options and output."""

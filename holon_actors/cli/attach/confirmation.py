@@ -21,7 +21,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 def yes_option(function: F) -> F:
     """Add `--yes`. Passed on as `yes`."""
     return click.option(
-        "--yes", is_flag=True, help="Do not ask on a terminal, if no ENDPOINT is given."
+        "--yes",
+        is_flag=True,
+        help="Skip the confirmation prompt that appears if ENDPOINT is omitted.",
     )(function)
 
 

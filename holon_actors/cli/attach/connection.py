@@ -97,13 +97,13 @@ class Attached:
                     return await link.ask(request, max(limit, _LOCAL_MIN_S))
                 except TimeoutError:
                     pass
-        hint = "its event loop may be blocked: attach on its own machine to see by what"
+        hint = "its event loop may be blocked; attach from the same machine to see the cause"
         raise NodeNotAnswering(self.label, _request_name(request), limit, hint)
 
     def _warn(self, blocked: LoopBlocked) -> None:
         if not self._warned:
             self._warned = True
-            note(f"warning: {self.label}: {_blocker_text(blocked)}; seen from outside of it")
+            note(f"warning: {self.label}: {_blocker_text(blocked)}; inspected from another thread")
 
 
 def _request_name(request: Any) -> str:
@@ -207,7 +207,7 @@ def _name(system: LocalSystem) -> str:
 def _why(error: Exception) -> str:
     if isinstance(error, CodecError):
         return str(error)
-    return "it has ended" if isinstance(error, EOFError) else str(error)
+    return "the system has stopped" if isinstance(error, EOFError) else str(error)
 
 
 @asynccontextmanager
@@ -236,7 +236,7 @@ class _RemoteLink:
         except NodeUnreachable as error:
             raise _not_reached(self._label, error) from error
         except ActorStopped as error:
-            raise NodeNotReached(self._label, "it lets nobody attach (attach=False)") from error
+            raise NodeNotReached(self._label, "attaching is disabled (attach=False)") from error
 
 
 @asynccontextmanager
@@ -247,7 +247,7 @@ async def linked(endpoint: str, path: str, access: Access) -> AsyncIterator[Admi
     target = find_target(endpoint)
     if target.local is not None:
         if target.local.endpoint is None:
-            raise NodeNotReached(target.label, "it does not listen for other systems")
+            raise NodeNotReached(target.label, "the system does not listen on an endpoint")
         target = replace(target, local=None, endpoint=endpoint_url(target.local.endpoint))
     client = ActorSystem(
         client_name(access), security=security_of(access), insecure=access.insecure, attach=False
@@ -276,8 +276,7 @@ def _not_reached(label: str, error: NodeUnreachable) -> HolonError:
     if isinstance(cause, EndpointRefused):
         return InputRejected(
             label,
-            "beyond this machine only with keys, --security KEY --authorized FOLDER, or with"
-            " --insecure",
+            "an endpoint other than loopback requires --security and --authorized, or --insecure",
         )
     if isinstance(cause, ConfigError):
         return InputRejected(label, str(cause))

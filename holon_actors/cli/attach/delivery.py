@@ -50,10 +50,10 @@ def read_message(words: tuple[str, ...], form: Format | None, limit: int) -> Mes
     """
     given = split_words(words)
     if given.path is None:
-        raise click.UsageError("give the PATH of an actor, such as /user/ada")
+        raise click.UsageError("missing PATH of an actor, such as /user/ada")
     if len(given.rest) != 1:
         raise click.UsageError(
-            _extra(given.rest) if given.rest else "give a MESSAGE after the path"
+            _extra(given.rest) if given.rest else "missing MESSAGE after the path"
         )
     return Message(given, given.path, _message(given.rest[0], form, limit))
 

@@ -9,9 +9,9 @@ import asyncio
 import platform
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from importlib.metadata import version
 from typing import Any
 
+from holon_actors import __version__
 from holon_actors.actors.admin import (
     ActorPage,
     GetFacts,
@@ -56,7 +56,7 @@ class Dump:
             "holon_dump": _FORMAT,
             "taken_at": datetime.now(UTC).isoformat(timespec="seconds"),
             "taken_by": {
-                "version": version("holon-actors"),
+                "version": __version__,
                 "python": platform.python_version(),
             },
             "nodes": self.nodes,

@@ -19,21 +19,21 @@ __all__ = [
 
 @wire_named("holon_actors.cli.attach.errors.NoSystem")
 class NoSystem(HolonError, LookupError):
-    """No system with this name, or none at all, runs here: start it, or give an endpoint."""
+    """No matching system is running on this machine. Start it, or pass an endpoint."""
 
 
 @wire_named("holon_actors.cli.attach.errors.SystemsAmbiguous")
 class SystemsAmbiguous(HolonError, LookupError):
-    """Several local systems match: name one of `systems`."""
+    """Several local systems match. Specify one of `systems`."""
 
     def __init__(self, systems: tuple[str, ...]) -> None:
-        super().__init__(f"several systems run here, name one: {'; '.join(systems)}")
+        super().__init__(f"several systems are running; specify one: {'; '.join(systems)}")
         self.systems = systems
 
 
 @wire_named("holon_actors.cli.attach.errors.NodeNotReached")
 class NodeNotReached(HolonError, ConnectionError):
-    """The node `node` cannot be reached, for the reason `reason`."""
+    """The node `node` is unreachable. `reason` has the cause."""
 
     def __init__(self, node: str, reason: str) -> None:
         super().__init__(f"{node}: {reason}")
@@ -43,15 +43,16 @@ class NodeNotReached(HolonError, ConnectionError):
 
 @wire_named("holon_actors.cli.attach.errors.NodeNotAnswering")
 class NodeNotAnswering(HolonError, TimeoutError):
-    """The node is running but does not answer: its event loop may be blocked.
+    """The node is running but does not respond. Its event loop may be blocked.
 
-    `node` is the node's name, `request` the class of the request, and `reason` what is known or may
-    help. `timeout_s` is the time waited, or None if the block was detected earlier.
+    `node` is the node's name, `request` the class of the request, and `reason` the known cause or a
+    hint. `timeout_s` is the time waited, or None if the blocked loop was detected earlier.
     """
 
     def __init__(self, node: str, request: str, timeout_s: float | None, reason: str) -> None:
         within = "" if timeout_s is None else f" within {timeout_s:g}s"
-        super().__init__(f"{node} did not answer {request}{within}: {reason}")
+        why = f": {reason}" if reason else ""
+        super().__init__(f"{node} did not respond to {request}{within}{why}")
         self.node = node
         self.request = request
         self.timeout_s = timeout_s
@@ -60,10 +61,10 @@ class NodeNotAnswering(HolonError, TimeoutError):
 
 @wire_named("holon_actors.cli.attach.errors.Declined")
 class Declined(HolonError):
-    """The node has refused the request.
+    """The node rejected the request.
 
-    `kind` is the `kind` of the node's `Refused` answer, `error` the name of the error's class
-    there.
+    `kind` is the `kind` of the node's `Refused` reply, and `error` is the class name of the error
+    on the node.
     """
 
     def __init__(self, kind: str, error: str, text: str) -> None:

@@ -45,7 +45,7 @@ class FollowedSystem:
         """
         system = self._system
         if system is None:
-            raise NodeNotReached(self.label, f"it is away ({self._reason})")
+            raise NodeNotReached(self.label, f"the system is unreachable ({self._reason})")
         try:
             return await system.ask(request, timeout_s)
         except NodeNotReached as error:

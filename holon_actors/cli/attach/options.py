@@ -32,34 +32,34 @@ def words_argument(metavar: str) -> Callable[[F], F]:
     return click.argument("words", nargs=-1, metavar=metavar)
 
 
-def node_options(function: F, timeout_s: float = _TIMEOUT_S) -> F:
+def node_options(function: F, timeout_s: float | None = None) -> F:
     """Add the options of `reach_options`, `--json` and `--debug`."""
     return reach_options(json_option(debug_option(function)), timeout_s)
 
 
-def reach_options(function: F, timeout_s: float = _TIMEOUT_S) -> F:
+def reach_options(function: F, timeout_s: float | None = None) -> F:
     """Add `--timeout`, the options for keys and `--insecure`, all for `access_of`."""
     options = (
         click.option(
             "--timeout",
             type=DURATION,
             metavar="DURATION",
-            help='Wait this long for an answer ("250ms"), then leave with 124.  '
-            f"[default: {timeout_s:g}s]",
+            help='Exit with 124 if there is no response within this time (such as "250ms").  '
+            f"[default: {timeout_s or _TIMEOUT_S:g}s]",
         ),
         click.option(
             "--security",
             "key",
             metavar="KEY",
-            help="The secret key (NAME.key_secret of `holon keygen`) to reach a node with.",
+            help="Secret key to connect with (NAME.key_secret, from `holon keygen`).",
         ),
         click.option(
             "--authorized",
-            metavar="FOLDER",
-            help="The folder with the public keys of the nodes that --security may talk to.",
+            metavar="DIR",
+            help="Directory with the public keys of trusted nodes. Requires --security.",
         ),
         click.option(
-            "--insecure", is_flag=True, help="Reach a node on another machine without keys."
+            "--insecure", is_flag=True, help="Allow connections to other machines without keys."
         ),
     )
     for option in reversed(options):
@@ -67,7 +67,7 @@ def reach_options(function: F, timeout_s: float = _TIMEOUT_S) -> F:
     return function
 
 
-def access_options(function: F, timeout_s: float = _TIMEOUT_S) -> F:
+def access_options(function: F, timeout_s: float | None = None) -> F:
     """Add the options of `node_options`, with those for `access_of` passed on as one `access`."""
 
     @wraps(function)
@@ -92,8 +92,8 @@ def sort_option(sorts: tuple[str, ...], default: str) -> Callable[[F], F]:
         type=click.Choice(sorts),
         default=default,
         show_default=True,
-        help="depth: most unread messages first; age: the oldest unread; busy: longest at one "
-        "message.",
+        help="Sort order. depth: most unread messages; age: oldest unread message; busy: "
+        "longest time on the current message.",
     )
 
 
@@ -106,7 +106,7 @@ def access_of(
     from holon_actors.cli.attach.connection import Access  # noqa: PLC0415  # not for --help
 
     if (key is None) != (authorized is None):
-        raise click.UsageError("--security and --authorized belong together")
-    if timeout is None:
-        return Access(key=key, authorized=authorized, insecure=insecure)
-    return Access(key=key, authorized=authorized, insecure=insecure, timeout_s=timeout)
+        raise click.UsageError("--security and --authorized must be used together")
+    return Access(
+        key=key, authorized=authorized, insecure=insecure, timeout_s=timeout or _TIMEOUT_S
+    )

@@ -29,7 +29,7 @@ _TRANSIT_S = 2.0
 def _actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
     given = split_words(words)
     if given.path is None:
-        raise click.UsageError("give the PATH of an actor, such as /user/ada")
+        raise click.UsageError("missing PATH of an actor, such as /user/ada")
     no_more(given)
     return given, given.path
 
@@ -39,7 +39,7 @@ def _show_mailbox(page: MailboxPage, as_json: bool) -> None:
         click.echo(dump_json(as_data(page)))
         return
     state = "paused" if page.paused else "running"
-    at = "" if page.current is None else f", at {page.current}"
+    at = "" if page.current is None else f", handling {page.current}"
     click.echo(printable(f"{page.path} is {state}{at}: {page.total} unread"))
     for unread in page.messages:
         click.echo(printable(f"{unread.verb} {unread.text} from {unread.sender}"))
@@ -53,11 +53,11 @@ def _show_mailbox(page: MailboxPage, as_json: bool) -> None:
     type=DURATION,
     default=600.0,
     metavar="DURATION",
-    help="Resume after this time without a command for the actor.  [default: 10min]",
+    help="Resume automatically after this long without a command for the actor.  [default: 10min]",
 )
 @access_options
 def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) -> None:
-    """Pause an actor, and show its mailbox."""
+    """Pause an actor and show its mailbox."""
     given, path = _actor_in(words)
 
     async def pause(system: Attached) -> None:
@@ -78,7 +78,7 @@ def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) 
 )
 @access_options
 def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) -> None:
-    """Show the unread messages of an actor; with --json, with all they hold."""
+    """Show an actor's unread messages (in full with --json)."""
     given, path = _actor_in(words)
 
     async def read(system: Attached) -> None:
@@ -111,7 +111,7 @@ def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
 @words_argument("[ENDPOINT] PATH")
 @access_options
 def _resume(words: tuple[str, ...], access: Access, as_json: bool) -> None:
-    """Let a paused actor run again."""
+    """Resume a paused actor."""
     given, path = _actor_in(words)
 
     async def resume(system: Attached) -> None:

@@ -47,7 +47,7 @@ def _command(verb: str) -> click.Command:
         return found
     if verb in PROMPT_VERBS:
         return PROMPT_VERBS[verb]()
-    raise click.UsageError(f"no command {verb!r}; try 'help'")
+    raise click.UsageError(f"unknown command {verb!r}; try 'help'")
 
 
 def split_line(line: str) -> list[str]:
@@ -125,7 +125,7 @@ def _help() -> str:
 
     lines = [f"  {verb:<12}{COMMANDS[verb]}" for verb in VERBS]
     lines += [f"  {verb:<12}{PROMPT_VERBS[verb]().get_short_help_str(80)}" for verb in PROMPT_VERBS]
-    return "\n".join([*lines, "  help, quit", "COMMAND --help says more"])
+    return "\n".join([*lines, "  help, quit", "Run 'COMMAND --help' for more information."])
 
 
 def _verbs(text: str) -> list[str]:

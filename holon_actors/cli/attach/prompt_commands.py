@@ -56,7 +56,7 @@ def _events(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Show the latest failures, restarts, dead letters and the like."""
+    """Show recent events, such as failures, restarts and dead letters."""
     given = split_words(words)
     no_more(given)
 
@@ -70,7 +70,7 @@ def _events(
             at = now - timedelta(seconds=event.age_s)
             click.echo(event_text(event, at.strftime("%H:%M:%S")))
         if page.dropped:
-            note(f"{page.dropped} more came too fast to keep")
+            note(f"{page.dropped} more events were dropped because they arrived too fast")
 
     run_attached(given, access, look)
 
@@ -81,5 +81,5 @@ PROMPT_VERBS: dict[str, Callable[[], click.Command]] = {
     "links": lambda: _facts_command("links", "Show the links to other nodes."),
     "members": lambda: _facts_command("members", "Show the members of the cluster."),
     "settings": lambda: _facts_command("settings", "Show the settings of the system."),
-    "statistics": lambda: _facts_command("statistics", "Show what the system has counted."),
+    "statistics": lambda: _facts_command("statistics", "Show the counters of the system."),
 }

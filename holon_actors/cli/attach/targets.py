@@ -124,9 +124,9 @@ def _local(wanted: str | None) -> AttachTarget:
     fitting = [each for each in found if wanted in _names_of(each)]
     if not fitting:
         if wanted is not None and _HOST_AND_PORT.fullmatch(wanted):
-            raise click.UsageError(f"{wanted!r} is no endpoint: write tcp://{wanted}")
+            raise click.UsageError(f"{wanted!r} is not a valid endpoint: write tcp://{wanted}")
         if wanted is not None and "/" in wanted:
-            raise click.UsageError(f"{wanted!r} is no endpoint: expected SCHEME://...")
+            raise click.UsageError(f"{wanted!r} is not a valid endpoint: expected SCHEME://...")
         raise NoSystem(_no_system_text(wanted, found))
     if len(fitting) > 1:
         raise SystemsAmbiguous(tuple(_described(each) for each in fitting))
@@ -141,11 +141,11 @@ def _names_of(system: LocalSystem) -> tuple[str | None, ...]:
 def _no_system_text(wanted: str | None, found: list[LocalSystem]) -> str:
     if wanted is None:
         return (
-            "no system of yours that can be attached to runs here: one that listens can, and any "
-            "with HOLON_ATTACH=1; or give an endpoint such as tcp://127.0.0.1:7400"
+            "no system to attach to for this user on this machine: start one that listens on an "
+            "endpoint or has HOLON_ATTACH=1, or pass an endpoint such as tcp://127.0.0.1:7400"
         )
     there = "; ".join(_described(each) for each in found) or "none"
-    return f"no system {wanted!r} of yours runs here (there is {there})"
+    return f"no system {wanted!r} is running for this user on this machine (found: {there})"
 
 
 def _described(system: LocalSystem) -> str:

@@ -76,7 +76,7 @@ class Case:
 def parse_cases(content: Any, where: str) -> list[Case]:
     """Return the cases in a parsed file. Raises CaseFileError that names case and key."""
     if not isinstance(content, list):
-        raise CaseFileError(where, f"not a list of cases but {_kind(content)}")
+        raise CaseFileError(where, f"expected a list of cases, got {_kind(content)}")
     if not content:
         raise CaseFileError(where, "has no cases")
 
@@ -132,7 +132,7 @@ def _wanted(pattern: ErrorPattern) -> str:
 def _parse(entry: Any, index: int, where: str) -> Case:
     place = f"{where}, case {index}"
     if not isinstance(entry, dict):
-        raise CaseFileError(place, f"not an object but {_kind(entry)}")
+        raise CaseFileError(place, f"expected an object, got {_kind(entry)}")
     _check_keys(entry, place)
     given = entry.get("input", MISSING)  # fitted to the types of the flow later
     entry = without_marks({**entry, "input": None})
@@ -151,7 +151,7 @@ def _check_keys(entry: Mapping[str, Any], place: str) -> None:
     for key in entry:
         if key not in KEYS:
             known = ", ".join(sorted(KEYS))
-            raise CaseFileError(f"{place}, key {key!r}", f"unknown; keys are {known}")
+            raise CaseFileError(f"{place}, key {key!r}", f"unknown key; valid keys are {known}")
     if ("expected" in entry) == ("error" in entry):
         raise CaseFileError(place, "needs either 'expected' or 'error'")
 
@@ -159,7 +159,7 @@ def _check_keys(entry: Mapping[str, Any], place: str) -> None:
 def _text(entry: Mapping[str, Any], key: str, place: str) -> str | None:
     value = entry.get(key)
     if key in entry and (not isinstance(value, str) or not value):
-        raise CaseFileError(f"{place}, key {key!r}", f"not a text but {_kind(value)}")
+        raise CaseFileError(f"{place}, key {key!r}", f"expected a string, got {_kind(value)}")
     return value
 
 
@@ -171,7 +171,7 @@ def _error(entry: Mapping[str, Any], place: str) -> ErrorPattern | None:
         return AnyError
     if isinstance(value, str) and value:
         return ErrorPattern(value)
-    raise CaseFileError(f"{place}, key 'error'", f"not a text or true but {_kind(value)}")
+    raise CaseFileError(f"{place}, key 'error'", f"expected a string or true, got {_kind(value)}")
 
 
 def _tolerance(entry: Mapping[str, Any], place: str) -> Tolerance:
@@ -180,7 +180,9 @@ def _tolerance(entry: Mapping[str, Any], place: str) -> Tolerance:
         return USUAL_TOLERANCE if value else EXACT
     if isinstance(value, (int, float)) and value >= 0:
         return Tolerance(absolute=value)
-    raise CaseFileError(f"{place}, key 'approx'", f"not a tolerance or true but {_kind(value)}")
+    raise CaseFileError(
+        f"{place}, key 'approx'", f"expected a tolerance or true, got {_kind(value)}"
+    )
 
 
 def _timeout(entry: Mapping[str, Any], place: str) -> float | None:
@@ -189,14 +191,14 @@ def _timeout(entry: Mapping[str, Any], place: str) -> float | None:
     where = f"{place}, key 'timeout'"
     value = entry["timeout"]
     if isinstance(value, bool) or not isinstance(value, (int, float, str)):
-        raise CaseFileError(where, f"not a duration but {_kind(value)}")
+        raise CaseFileError(where, f"expected a duration, got {_kind(value)}")
     try:
         seconds = parse_duration(value)
     except ConfigError as error:
         raise CaseFileError(where, str(error)) from error
 
     if seconds <= 0:
-        raise CaseFileError(where, f"{value!r} is not longer than zero")
+        raise CaseFileError(where, f"{value!r} must be greater than zero")
     return seconds
 
 
@@ -211,7 +213,7 @@ def _kind(value: Any) -> str:
         case list():
             return "a list"
         case str():
-            return "a text" if value else "an empty text"
+            return "a string" if value else "an empty string"
         case _:
             return f"the number {value}"
 

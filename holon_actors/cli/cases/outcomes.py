@@ -94,7 +94,7 @@ def _details(outcome: Outcome) -> Iterator[str]:
 
 
 def _value(value: Any) -> str:
-    return _cut("(nothing there)" if value is MISSING else dump_json(value))
+    return _cut("(missing)" if value is MISSING else dump_json(value))
 
 
 def _cut(text: str) -> str:

@@ -24,10 +24,10 @@ def command(
     max_input: int,
     as_json: bool,
 ) -> None:
-    """Ask an actor of a running system, and print its answer.
+    """Send a message to an actor and print the reply.
 
-    MESSAGE is JSON, @FILE for a file (JSON, JSON Lines, CSV, YAML or TOML), or - for stdin.
-    {"type": "Balance"} is sent as a Balance; a value without a type is sent as it is.
+    MESSAGE is JSON, @FILE to read a file (JSON, JSON Lines, CSV, YAML or TOML), or - to read stdin.
+    {"type": "Balance"} is sent as a Balance message. A value without a type is sent unchanged.
     """
     answer = deliver(read_message(words, input_format, max_input), access, ask=True)
     width = None if as_json else terminal_width()

@@ -39,11 +39,13 @@ def command(
     insecure: bool,
     as_json: bool,
 ) -> None:
-    """Open a prompt at a running system, or run one COMMAND there.
+    """Open an interactive prompt for a running system.
 
-    COMMAND is ls, tree, ps, top, tell, ask, stop, trace or dump, which work as they do without
-    `attach`; pause, mailbox, step or resume for one actor; or events, links, members, settings or
-    statistics. Without a terminal, commands are read from stdin, and the first that fails ends the
+    With COMMAND, run that command and exit. The commands are ls, tree, ps, top, tell, ask, stop,
+    trace and dump, which work as they do without `attach`; pause, mailbox, step and resume, which
+    debug one actor; and events, links, members, settings and statistics.
+
+    If stdin is not a terminal, commands are read from it. The first command that fails exits the
     prompt with its exit code.
     """
     endpoint, verb = _split(words)

@@ -21,16 +21,18 @@ __all__ = ["command"]
 
 @click.command(name="bench")
 @click.option(
-    "--quick", is_flag=True, help="Do a tenth of the work: takes seconds, with less steady figures."
+    "--quick",
+    is_flag=True,
+    help="Run a tenth of the workload. Takes seconds, but the results are noisier.",
 )
 @timeout_option
 @json_option
 @debug_option
 def command(quick: bool, timeout: float | None, as_json: bool) -> None:
-    """Measure this installation: tell, ask, spawn, engine.
+    """Benchmark this installation.
 
-    Compares Holon with the plainest Python code for the same work, in the same run. To compare
-    Holon with other libraries, run `make bench` in its repository.
+    Measures tell, ask, spawn and the engine, each against a plain Python baseline in the same run.
+    To compare Holon with other libraries, run `make bench` in its repository.
     """
     with readable_logs():
         found = run_interruptible(_run(quick, timeout))
@@ -38,7 +40,7 @@ def command(quick: bool, timeout: float | None, as_json: bool) -> None:
         click.echo(dump_json([asdict(each) | {"ratio": each.ratio} for each in found]))
         return
     click.echo(table_text([_row(each) for each in found]))
-    note("ratios of one run on one machine; `make bench` in the repository runs the peers too")
+    note("results of one run; `make bench` in the repository also measures other libraries")
 
 
 async def _run(quick: bool, timeout_s: float | None) -> list[Measurement]:
@@ -53,9 +55,9 @@ async def _run(quick: bool, timeout_s: float | None) -> list[Measurement]:
 
 def _row(found: Measurement) -> dict[str, str | float]:
     return {
-        "work": found.name,
+        "benchmark": found.name,
         "per second": f"{found.per_second:,.0f}",
-        "limit": found.limit_name,
-        "limit per second": f"{found.limit_per_second:,.0f}",
+        "baseline": found.limit_name,
+        "baseline per second": f"{found.limit_per_second:,.0f}",
         "ratio": f"{found.ratio:.2f}",
     }

@@ -29,11 +29,19 @@ __all__ = ["command"]
     "--input",
     "source",
     metavar="DATA",
-    help="JSON, or a file: JSON, JSON Lines, CSV, YAML or TOML; - for stdin.  [default: null]",
+    help="Input as JSON, a file (JSON, JSON Lines, CSV, YAML or TOML), or - for stdin.  [default: "
+    "null]",
 )
-@click.option("--on", "endpoint", required=True, metavar="ADDRESS", help="Any node of the mesh.")
-@click.option("--version", metavar="VERSION", help="Only this version of the flow.")
-@click.option("--key", "idempotency_key", metavar="KEY", help="Calls with the same key run once.")
+@click.option(
+    "--on", "endpoint", required=True, metavar="ADDRESS", help="Address of any node in the mesh."
+)
+@click.option("--version", metavar="VERSION", help="Call this version of the flow.")
+@click.option(
+    "--key",
+    "idempotency_key",
+    metavar="KEY",
+    help="Idempotency key. Calls with the same key run only once.",
+)
 @input_format_option
 @max_input_option("input")
 @access_options
@@ -48,9 +56,10 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Call SERVICE and print the result, or the items of a generator as they come.
+    """Call a flow in the mesh and print its result.
 
-    SERVICE is the name of a flow, or NODE/FLOW for that of one node's service.
+    SERVICE is the name of a flow, or NODE/FLOW to call the flow of one service. If the flow is a
+    generator, its items are printed as they arrive.
     """
     if idempotency_key == "":
         raise InputRejected("--key", "the key is empty")

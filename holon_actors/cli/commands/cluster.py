@@ -28,7 +28,7 @@ def _common_options(function: F) -> F:
         default="default",
         show_default=True,
         metavar="NAME",
-        help="Which cluster, if there are several.",
+        help="Name of the cluster, if you run several.",
     )
     return name(json_option(debug_option(function)))
 
@@ -45,10 +45,15 @@ def _timeout_option(default: str, text: str) -> Callable[[F], F]:
 
 
 @click.group(
-    name="cluster", cls=CommandGroup, epilog="Each COMMAND has --json and --debug: see its --help."
+    name="cluster",
+    cls=CommandGroup,
+    epilog="Every COMMAND accepts --json and --debug. See its --help.",
 )
 def command() -> None:
-    """Run a coordinator and workers on this machine, in the background."""
+    """Manage a local cluster that runs in the background.
+
+    The cluster is a coordinator and its workers, all on this machine.
+    """
 
 
 @command.command(name="up")
@@ -57,7 +62,7 @@ def command() -> None:
     "--workers",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Start N workers.  [default: the number of cores]",
+    help="Number of workers to start.  [default: number of CPU cores]",
 )
 @click.option(
     "--concurrency",
@@ -65,15 +70,15 @@ def command() -> None:
     default=1,
     show_default=True,
     metavar="N",
-    help="Run at most N tasks at once in each of them.",
+    help="Maximum number of concurrent tasks per worker.",
 )
 @click.option(
     "--bind",
     default="tcp://127.0.0.1:0",
     metavar="ENDPOINT",
-    help="Where the coordinator listens.  [default: a free port of loopback]",
+    help="Endpoint that the coordinator listens on.  [default: a free loopback port]",
 )
-@_timeout_option("60s", "Give up if they have not started by then.")
+@_timeout_option("60s", "Time to wait for the processes to start.")
 @_common_options
 def up(
     target: str,
@@ -84,7 +89,10 @@ def up(
     name: str,
     as_json: bool,
 ) -> None:
-    """Start workers for the flows of FILE, and print the address of their coordinator."""
+    """Start a cluster and print its address.
+
+    Starts a coordinator, and workers that run the flows of FILE.
+    """
     load_all(target)  # if it cannot be loaded, that is better said here
     cluster = LocalCluster(name)
     count = workers or len(os.sched_getaffinity(0))
@@ -93,13 +101,16 @@ def up(
         click.echo(dump_json({"name": name, "address": cluster.address, "workers": count}))
     else:
         click.echo(cluster.address)
-        note(f"{count} workers; their output is in {cluster.folder}")
+        note(f"{count} workers started; their logs are in {cluster.folder}")
 
 
 @command.command(name="status")
 @_common_options
 def status(name: str, as_json: bool) -> None:
-    """Show the processes of a cluster. Leaves with 1 if one has ended."""
+    """Show the processes of a cluster.
+
+    Exits with 1 if any of them is no longer running.
+    """
     cluster = LocalCluster.find(name)
     rows = [
         {"process": each.name, "pid": each.pid, "state": "running" if each.lives else "ended"}
@@ -115,14 +126,17 @@ def status(name: str, as_json: bool) -> None:
 
 
 @command.command(name="down")
-@_timeout_option("30s", "How long jobs may go on.")
+@_timeout_option("30s", "Time to wait for running jobs to finish.")
 @_common_options
 def down(timeout: float, name: str, as_json: bool) -> None:
-    """End a cluster, once its jobs are done. Leaves with 1 if a process had to be killed."""
+    """Stop a cluster once its jobs have finished.
+
+    Exits with 1 if a process had to be killed.
+    """
     killed = [each.name for each in LocalCluster.find(name).stop(timeout)]
     if as_json:
         click.echo(dump_json({"ended": name, "killed": killed}))
     elif killed:
-        note(f"had to be killed: {', '.join(killed)}")
+        note(f"killed after the timeout: {', '.join(killed)}")
     if killed:
         click.get_current_context().exit(ExitCode.FAILED)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any, get_args
 
 import click
 
-from holon_actors.cli.options.cluster import addresses_of, naming_key_options, peer_options
+from holon_actors.cli.options.cluster import (
+    addresses_of,
+    naming_key_options,
+    peer_arguments,
+    peer_options,
+)
 from holon_actors.cli.options.configuration import option
-from holon_actors.cli.options.mesh import curve_of
-from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
 from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
 
@@ -18,30 +21,39 @@ __all__ = ["command"]
 
 
 @click.command(name="coordinator")
-@option("--bind", required=True, metavar="ENDPOINT", help="Where workers and clients find it.")
+@option(
+    "--bind",
+    required=True,
+    metavar="ENDPOINT",
+    help="Endpoint to listen on for workers and clients.",
+)
 @option(
     "--workers",
     metavar="ADDRESSES",
-    help="Dial these workers, with commas between them. Others dial in by themselves.",
+    help="Comma-separated addresses of workers to connect to. Other workers can still join.",
 )
 @option(
     "--members",
     metavar="ADDRESSES",
-    help="Hold all jobs together with these coordinators, so that any of them may die. This one is "
-    "among them, as --advertise, else --bind, has it.",
+    help="Comma-separated addresses of the coordinators that replicate all jobs, for failover. "
+    "Include this coordinator's --advertise address, or else its --bind address.",
 )
-@option("--data-dir", metavar="FOLDER", help="Where this member keeps the jobs, with --members.")
+@option(
+    "--data-dir",
+    metavar="DIR",
+    help="Directory in which this member stores the jobs. Requires --members.",
+)
 @option(
     "--replace",
     is_flag=True,
-    help="Take the place of a member that has lost its folder, once `holon raft add` has added it.",
+    help="Replace a member that lost its data directory. Add it with `holon raft add` first.",
 )
 @option(
     "--strategy",
     type=click.Choice(get_args(StrategyName)),
     default="least-loaded",
     show_default=True,
-    help="Who gets the next tasks.",
+    help="Load balancing strategy for assigning tasks to workers.",
 )
 @peer_options
 @serving_options
@@ -53,21 +65,16 @@ def command(
     replace: bool,
     strategy: StrategyName,
     name: str | None,
-    advertise: str | None,
-    key: str | None,
-    authorized: str | None,
-    insecure: bool,
-    heartbeat: float,
-    as_json: bool,
-    **serving: Any,
+    **options: Any,
 ) -> None:
-    """Take jobs and spread their tasks over workers, until SIGTERM or Ctrl-C.
+    """Accept jobs and distribute their tasks to workers.
 
-    Prints the address once it listens. Leaves with 0 after the jobs under way have ended, and with
-    1 if some had not. With --members the other coordinators go on with them.
+    Prints its address once it is listening, and runs until SIGTERM or Ctrl-C. Exits with 0 once the
+    running jobs have finished, or with 1 if some did not finish. With --members, the other
+    coordinators take those over.
     """
     if (members is None) != (data_dir is None):
-        raise click.UsageError("--members and --data-dir belong together")
+        raise click.UsageError("--members and --data-dir must be used together")
     consensus = None
     if members is not None:
         found = addresses_of("--members", members)
@@ -80,20 +87,12 @@ def command(
             strategy=strategy,
             consensus=consensus,
             name=name or "coordinator",
-            advertise=advertise,
-            security=curve_of(key, authorized),
-            insecure=insecure,
-            heartbeat=heartbeat,
+            **peer_arguments(options),
         )
 
-    def announce(coordinator: Coordinator, health: str | None) -> None:
-        if as_json:
-            more = {} if health is None else {"health": health}
-            click.echo(json.dumps({"address": coordinator.endpoint, **more}))
-            return
-        click.echo(f"takes jobs at {coordinator.endpoint}")
-        if health is not None:
-            click.echo(f"health is told at {health}")
+    def describe(coordinator: Coordinator) -> Announcement:
+        address = coordinator.endpoint
+        return Announcement(f"accepting jobs at {address}", {"address": address})
 
     with naming_key_options():
-        serve(make, ServingOptions(**serving), announce)
+        serve(make, ServingOptions.of(options), describe)

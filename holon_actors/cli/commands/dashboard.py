@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
@@ -13,7 +12,7 @@ from holon_actors.cli.attach.options import access_of, reach_options, words_argu
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.output.reporting import printable
-from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
 
 if TYPE_CHECKING:
     from holon_actors.viz.dashboard import Dashboard
@@ -31,19 +30,19 @@ PORT = 3400
     default=PORT,
     show_default=True,
     metavar="N",
-    help="Serve the page at this port of loopback; 0 picks a free one.",
+    help="Loopback port to serve the dashboard on; 0 picks a free port.",
 )
 @click.option(
     "--control",
     is_flag=True,
-    help="Allow to stop actors and to send messages on the page, with a token.",
+    help="Allow stopping actors and sending messages from the dashboard. Requires --tokens.",
 )
 @option(
     "--tokens",
     "--token",
     "tokens",
     metavar="TOKENS",
-    help="With --control: the page asks for one of these, with commas between them.",
+    help="Comma-separated access tokens for --control. The dashboard asks for one of them.",
 )
 @reach_options
 @serving_options
@@ -59,20 +58,20 @@ def command(
     key: str | None,
     authorized: str | None,
     insecure: bool,
-    as_json: bool,
     **serving: Any,
 ) -> None:
-    """Serve a page that shows a running system live, until SIGTERM or Ctrl-C.
+    """Serve a live web dashboard for a running system.
 
-    Prints the address of the page. ENDPOINT is that of `holon attach`, and may be left out if one
-    system runs here. The system may be started again meanwhile.
+    Prints the dashboard's URL, and runs until SIGTERM or Ctrl-C. ENDPOINT is the same as for `holon
+    attach`, and is optional if only one local system is running. The dashboard reconnects if the
+    system restarts.
     """
     given = split_words(words, path=False)
     no_more(given)
     access = access_of(timeout, key, authorized, insecure)
     allowed = _tokens_of(ctx, tokens) if control else []
     if not control and ctx.get_parameter_source("tokens") is click.core.ParameterSource.COMMANDLINE:
-        raise click.UsageError("--token is for --control")
+        raise click.UsageError("--token requires --control")
     label = ""
 
     @asynccontextmanager
@@ -86,16 +85,13 @@ def command(
             async with Dashboard(system, port=port, tokens=allowed) as dashboard:
                 yield dashboard
 
-    def announce(dashboard: Dashboard, health: str | None) -> None:
-        if as_json:
-            more = {} if health is None else {"health": health}
-            click.echo(json.dumps({"address": dashboard.address, "system": label, **more}))
-            return
-        click.echo(printable(f"{label} is shown at {dashboard.address}"))
-        if health is not None:
-            click.echo(f"health is told at {health}")
+    def describe(dashboard: Dashboard) -> Announcement:
+        return Announcement(
+            printable(f"dashboard for {label} at {dashboard.address}"),
+            {"address": dashboard.address, "system": label},
+        )
 
-    serve(make, ServingOptions(**serving), announce)
+    serve(make, ServingOptions(**serving), describe)
 
 
 def _tokens_of(ctx: click.Context, text: str | None) -> list[str]:

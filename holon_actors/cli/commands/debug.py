@@ -34,7 +34,7 @@ __all__ = ["command"]
 @click.option(
     "--isolation",
     type=click.Choice(("loop", "thread")),
-    help="Where the flow runs, if it says `process`, which cannot be debugged.",
+    help="Override the flow's isolation. Needed for `process`, which cannot be debugged.",
 )
 @input_format_option
 @max_input_option("input")
@@ -53,11 +53,11 @@ def command(
     timeout: float | None,
     as_json: bool,
 ) -> None:
-    """Run a flow node by node, with breakpoints.
+    """Step through a flow, with breakpoints.
 
-    The flow stops before anything runs. `help` at the prompt lists the commands. Without a
-    terminal they are read from stdin, and the flow runs to its end after the last one. FILE may
-    also be a recording, which ends in .json.
+    The flow pauses before its first node. Type `help` at the prompt to list the commands. If stdin
+    is not a terminal, commands are read from it, and the flow runs to completion after the last
+    one. FILE can also be a recording (a .json file).
     """
     settings = ctx.ensure_object(Settings)
     if target.endswith(".json"):

@@ -1,4 +1,4 @@
-"""`holon dlq`: look after the messages that a flow could not work on."""
+"""`holon dlq`: manage the messages in a dead-letter queue."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import click
 
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.options.brokers import Place, kafka_settings, place_of, place_options
+from holon_actors.cli.options.brokers import source_of, source_options
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
@@ -29,49 +29,52 @@ _DONE = {"replay": "replayed", "drop": "dropped"}
 
 @click.command(name="dlq")
 @click.argument("words", nargs=-1, metavar=f"{'|'.join(VERBS)} [ID]...")
-@place_options
-@click.option("--dlq", required=True, metavar="WHERE", help="The topic or stream of the letters.")
-@click.option("--limit", type=click.IntRange(min=1), metavar="N", help="Only the N oldest letters.")
-@click.option("--dry-run", is_flag=True, help="Say what `replay` or `drop` would do.")
-@click.option("--yes", is_flag=True, help="Do not ask on a terminal before letters are dropped.")
+@source_options
+@click.option("--dlq", required=True, metavar="WHERE", help="Dead-letter topic or stream.")
+@click.option(
+    "--limit",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Select only the N oldest dead letters.",
+)
+@click.option(
+    "--dry-run", is_flag=True, help="Show what `replay` or `drop` would do, without doing it."
+)
+@click.option("--yes", is_flag=True, help="Skip the confirmation prompt of `drop`.")
 @click.option(
     "--timeout",
     type=DURATION,
     default="60s",
     show_default=True,
     metavar="DURATION",
-    help="Give up after this time.",
+    help="Exit with 124 if the command takes longer than this.",
 )
 @json_option
 @debug_option
 def command(
     words: tuple[str, ...],
-    kafka: str | None,
-    kafka_client: str | None,
-    redis: str | None,
-    topic: str | None,
-    stream: str | None,
-    group: str,
     dlq: str,
     limit: int | None,
     dry_run: bool,
     yes: bool,
     timeout: float,
     as_json: bool,
+    **options: Any,
 ) -> None:
-    """List the dead letters of a group; show them, give them back to it, or drop them.
+    """List, show, replay or drop messages in a dead-letter queue.
 
-    Without an ID all letters are meant. `replay` leaves out those that were given back before.
+    Without an ID, the command applies to all dead letters of the consumer group. `replay`
+    redelivers them to the group, and skips those that were already replayed.
     """
     verb, *ids = words or ("list",)
     if verb not in VERBS:
         raise click.UsageError(f"expected {', '.join(VERBS[:-1])} or {VERBS[-1]}, not {verb!r}")
-    place = place_of(kafka, redis, topic, stream, group)
+    source = source_of(options)
 
     async def ask(ids: Sequence[str], *, acts: bool) -> Sequence[DeadLetter]:
         async with (
-            time_limit("the dead letters", timeout),
-            _letters_of(place, dlq, kafka_client) as letters,
+            time_limit("the dead-letter queue request", timeout),
+            source.broker.dead_letters(source, dlq) as letters,
         ):
             found = await _wanted(letters, verb, ids, limit)
             if acts and found:
@@ -97,23 +100,6 @@ async def _wanted(
     if verb == "replay":
         return [letter for letter in await letters.read() if not letter.replayed][:limit]
     return await letters.read(limit)
-
-
-def _letters_of(place: Place, dlq: str, kafka_client: str | None) -> DeadLetters:
-    if place.kafka is not None:
-        from holon_actors.integrations.kafka import KafkaDeadLetters  # noqa: PLC0415  # an extra
-
-        return KafkaDeadLetters(
-            bootstrap=place.kafka,
-            topic=place.name,
-            group=place.group,
-            dlq=dlq,
-            client=kafka_settings(kafka_client),
-        )
-    from holon_actors.integrations.redis import RedisDeadLetters  # noqa: PLC0415  # an extra
-
-    assert place.redis is not None
-    return RedisDeadLetters(url=place.redis, stream=place.name, group=place.group, dlq=dlq)
 
 
 def _is_terminal() -> bool:

@@ -23,10 +23,10 @@ MARKS = {"ok": "ok", "absent": "-", "broken": "BROKEN"}
 @debug_option
 @click.pass_context
 def command(ctx: click.Context, /, as_json: bool) -> None:
-    """Check what is installed and what works here.
+    """Check the installation and its optional packages.
 
     Imports every installed optional package, and starts a worker process and a process actor. Exits
-    with 1 if a required part is broken.
+    with 1 if a required component is broken.
     """
     with data_only_stdout():
         checks = list(run_checks())

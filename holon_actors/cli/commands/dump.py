@@ -24,7 +24,7 @@ __all__ = ["command"]
 
 @click.command(name="dump")
 @words_argument("[ENDPOINT] FILE")
-@click.option("--alone", is_flag=True, help="Leave out the other members of the cluster.")
+@click.option("--alone", is_flag=True, help="Dump only this node, not the other cluster members.")
 @access_options
 def command(
     words: tuple[str, ...],
@@ -32,12 +32,13 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Write one file with all that a bug report needs.
+    """Write a diagnostic file for a bug report.
 
-    The file is JSON: versions, settings, actors, stacks of all tasks and threads, recent events,
-    links and members. The file is compressed if FILE ends in .gz; - writes to stdout. Keys,
-    environment variables and contents of messages are left out, but the texts of exceptions are
-    included: read the file before you send it.
+    The file is JSON, with versions, settings, actors, the stacks of all tasks and threads, recent
+    events, links and cluster members. It is compressed if FILE ends in .gz. Use - for stdout.
+
+    Keys, environment variables and message contents are omitted, but exception messages are
+    included. Review the file before you share it.
     """
     endpoint, file = _words(words)
     check_writable(None if file == "-" else file, "FILE")
@@ -48,22 +49,24 @@ def command(
 
     dump = run_attached(given, access, take)
     for each in dump.missing:
-        note(f"{each['node']} did not give {each['what']} ({each['after_s']:g}s): {each['reason']}")
+        note(
+            f"{each['node']} did not return {each['what']} ({each['after_s']:g}s): {each['reason']}"
+        )
     _write(dump, file)
     if as_json and file != "-":
         click.echo(dump_json({"file": file, "nodes": len(dump.nodes), "missing": dump.missing}))
     elif file != "-":
-        note(f"wrote {file}: {len(dump.nodes)} nodes, {len(dump.missing)} answers missing")
+        note(f"wrote {file}: {len(dump.nodes)} nodes, {len(dump.missing)} responses missing")
 
 
 def _words(words: tuple[str, ...]) -> tuple[str | None, str]:
     """Return the endpoint, if there is one, and the file, which is always the last word."""
     if not words:
-        raise click.UsageError("give the FILE to write")
+        raise click.UsageError("missing FILE to write")
     if len(words) > 2:
         raise click.UsageError(f"unexpected argument {words[2]!r}")
     if len(words) == 1 and "://" in words[0]:
-        raise click.UsageError("give the FILE to write after the endpoint")
+        raise click.UsageError("missing FILE to write after the endpoint")
     return (words[0] if len(words) == 2 else None), words[-1]
 
 

@@ -21,9 +21,9 @@ __all__ = ["command"]
 @json_option
 @debug_option
 def command(target: str, as_json: bool) -> None:
-    """Show the flows of a file: signature, schemas, graph.
+    """Show the signature, schemas and graph of each flow in a file.
 
-    The file is imported; its flows are not run.
+    Imports the file, but does not run its flows.
     """
     found = [inspect_flow(name, flow) for name, flow in load_all(target).items()]
     if as_json:

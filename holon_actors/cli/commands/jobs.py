@@ -1,4 +1,4 @@
-"""`holon jobs`: look after the jobs of a coordinator."""
+"""`holon jobs`: manage the jobs of a coordinator."""
 
 from __future__ import annotations
 
@@ -35,17 +35,18 @@ VERBS = ("show", "result", "logs", "trace", "cancel")
     default=100,
     show_default=True,
     metavar="N",
-    help="List at most N jobs, the newest.",
+    help="List only the N most recent jobs.",
 )
 @access_options
 def command(words: tuple[str, ...], where: str, limit: int, access: Access, as_json: bool) -> None:
-    """List the jobs of a coordinator; show, wait for or cancel one of them.
+    """List, show, wait for or cancel jobs.
 
-    `result` waits until the job is done, with --timeout for so long at most, and prints its result.
-    `logs` prints the last lines that its tasks have logged, and `trace` where its time went.
+    Without arguments, lists the jobs of the coordinator. `result` waits for a job and prints its
+    result; it waits indefinitely unless you pass --timeout. `logs` prints the latest log lines of
+    the job's tasks, and `trace` shows a breakdown of its time.
     """
     if words and (words[0] not in VERBS or len(words) != 2):
-        raise click.UsageError(f"expected {' or '.join(VERBS)}, and the id of a job")
+        raise click.UsageError(f"expected {' or '.join(VERBS)}, followed by a job ID")
 
     given = click.get_current_context().get_parameter_source("timeout")
     patience_s = None if given is click.core.ParameterSource.DEFAULT else access.timeout_s
@@ -55,7 +56,7 @@ def command(words: tuple[str, ...], where: str, limit: int, access: Access, as_j
             if words and words[0] == "result":
                 async with time_limit(f"job {words[1]!r}", patience_s):
                     return await _result(cluster, words[1], as_json)
-            async with time_limit("the coordinator's answer", access.timeout_s):
+            async with time_limit("the request to the coordinator", access.timeout_s):
                 if not words:
                     return await _list(cluster, limit, as_json)
                 if words[0] == "cancel":
@@ -108,5 +109,5 @@ async def _watch(job: Job, bar: ProgressBar) -> None:
 async def _cancel(cluster: JobApi, job_id: str, as_json: bool) -> str:
     found = await cluster.cancel(job_id)
     if found.status != "cancelled":
-        raise JobError(f"job {job_id!r} has ended before: {found.status}")
+        raise JobError(f"job {job_id!r} has already finished: {found.status}")
     return dump_json({"cancelled": job_id}) if as_json else f"cancelled {job_id}"

@@ -17,15 +17,15 @@ __all__ = ["command"]
 
 @click.command(name="keygen")
 @click.argument("folder", metavar="DIR")
-@click.option("--name", help="The system that the keys are for.  [default: this host's name]")
+@click.option("--name", help="Name of the system that will use the keys.  [default: the host name]")
 @json_option
 @debug_option
 def command(folder: str, name: str | None, as_json: bool) -> None:
-    """Make the keys of a node for encrypted links.
+    """Generate a key pair for encrypted connections.
 
-    Writes NAME.key, which the node's peers put into their folders of authorised keys, and
-    NAME.key_secret, which stays with the node and must be readable by its user only. Existing files
-    are never overwritten.
+    Writes two files to DIR. Copy NAME.key, the public key, to the --authorized directory of each
+    peer. Keep NAME.key_secret on the node, readable only by its user. Existing files are never
+    overwritten.
     """
     files = write_key_pair(folder, name or socket.gethostname().partition(".")[0])
     if as_json:
@@ -34,9 +34,9 @@ def command(folder: str, name: str | None, as_json: bool) -> None:
     click.echo(f"{files.public_path}")
     click.echo(f"{files.secret_path}")
     if name is None:
-        note(f"These are the keys of {files.name!r}, this host's name; --name takes another.")
+        note(f"The keys are for {files.name!r}, the host name. Use --name to choose another name.")
     click.echo(
-        f"Give peers {shlex.quote(str(files.public_path))}; show the other file to nobody.",
+        f"Copy {shlex.quote(str(files.public_path))} to the peers. Keep the other file secret.",
         err=True,
     )
 

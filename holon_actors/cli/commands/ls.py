@@ -24,7 +24,9 @@ LIMIT = 10_000
 
 @click.command(name="ls")
 @words_argument("[ENDPOINT] [PATH]")
-@click.option("--systems", is_flag=True, help="List the systems on this machine instead.")
+@click.option(
+    "--systems", is_flag=True, help="List the systems running on this machine instead of actors."
+)
 @access_options
 def command(
     words: tuple[str, ...],
@@ -32,10 +34,10 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """List the actors below PATH (/user) of a running system.
+    """List actors, or the systems on this machine.
 
-    ENDPOINT is tcp://host:port, ipc://path or the name of a local system. ENDPOINT may be left out
-    if only one local system runs.
+    Lists the actors directly below PATH (default: /user). ENDPOINT is tcp://host:port, ipc://path
+    or the name of a local system. It is optional if only one local system is running.
     """
     given = split_words(words)
     no_more(given)

@@ -25,29 +25,32 @@ __all__ = ["command"]
 
 
 @click.command(name="mesh")
-@click.option("--on", "endpoint", required=True, metavar="ADDRESS", help="Any node of the mesh.")
+@click.option(
+    "--on", "endpoint", required=True, metavar="ADDRESS", help="Address of any node in the mesh."
+)
 @click.option(
     "--interval",
     type=DURATION,
     default="1s",
     show_default=True,
     metavar="DURATION",
-    help="The time between two looks.",
+    help="Refresh interval.",
 )
 @click.option(
     "--count",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Look N times.  [default: until Ctrl-C on a terminal, else 1]",
+    help="Print N snapshots and exit.  [default: until Ctrl-C on a terminal, otherwise 1]",
 )
 @access_options
 def command(
     endpoint: str, interval: float, count: int | None, access: Access, as_json: bool
 ) -> None:
-    """Show the services of a mesh: endpoints, health, breakers and latencies.
+    """Show the services of a mesh, with their health and latency.
 
-    The numbers are those of the calls that the node at ADDRESS has made or passed on, and for its
-    own flows those that it has answered.
+    Lists each service's endpoints and circuit breakers as the node at ADDRESS sees them. The
+    statistics cover the calls that this node made or forwarded and, for its own flows, the calls
+    that it served.
     """
     if count is None and not as_json and sys.stdout.isatty():
         run_interruptible(_watch(endpoint, interval, access), notice="")

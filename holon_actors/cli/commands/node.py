@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from pathlib import PurePath
 from typing import Any
 
 import click
-from holon_transports import EndpointRefused
 
 from holon_actors.actors import InvalidAddress
+from holon_actors.cli.options.cluster import naming_key_options
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.idempotency_store import store_of
 from holon_actors.cli.options.mesh import curve_of, discovery_of, node_options
 from holon_actors.cli.servers.served_flows import flows_to_serve
-from holon_actors.cli.servers.serving import SERVING, ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import (
+    SERVING,
+    Announcement,
+    ServingOptions,
+    serve,
+    serving_options,
+)
 from holon_actors.flows import Flow
 from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
@@ -38,17 +43,17 @@ __all__ = [
     "--port",
     type=click.IntRange(0, 65_535),
     metavar="PORT",
-    help="Listen at this port of loopback; 0 picks a free one.",
+    help="Loopback port to listen on; 0 picks a free port.",
 )
 @node_options
 @serving_options
-def command(target: str, as_json: bool, **options: Any) -> None:
-    """Serve every flow of FILE to the mesh, until SIGTERM or Ctrl-C.
+def command(target: str, **options: Any) -> None:
+    """Serve the flows of a file as a mesh node.
 
-    Prints the address once the node takes calls. Leaves with 0 after the calls under way have
-    ended, and with 1 if some had to be cancelled.
+    Prints its address once it accepts calls, and runs until SIGTERM or Ctrl-C. Exits with 0 once
+    the calls in flight have finished, or with 1 if some had to be cancelled.
     """
-    serve_node(target, as_json=as_json, **options)
+    serve_node(target, **options)
 
 
 def make_node(
@@ -103,12 +108,12 @@ def service_name(target: str, name: str | None) -> str:
     return name or PurePath(target.partition(":")[0]).stem
 
 
-def serve_node(target: str, *, as_json: bool, port_option: str = "--port", **options: Any) -> None:
+def serve_node(target: str, *, port_option: str = "--port", **options: Any) -> None:
     """Run a node until a signal comes. `port_option` is what the command calls its port."""
     serving = ServingOptions(**{name: options.pop(name) for name in SERVING})
     where = strongest(click.get_current_context(), "port", "bind")
     if len(where) != 1:
-        raise click.UsageError(f"either {port_option} or --bind")
+        raise click.UsageError(f"specify either {port_option} or --bind")
     flows = flows_to_serve(target)
     names = sorted({flow.meta.name for flow in flows})
     service = service_name(target, options["name"])
@@ -122,30 +127,22 @@ def serve_node(target: str, *, as_json: bool, port_option: str = "--port", **opt
         ):
             yield node
 
-    def announce(node: MeshNode, health: str | None) -> None:
-        if as_json:
-            known = node.describe()
-            found = {"node": known["node"], "instance": node.instance, "address": node.endpoint}
-            more = {} if health is None else {"health": health}
-            click.echo(json.dumps({**found, "flows": names, **more}))
-        else:
-            click.echo(f"{service} serves {', '.join(names)} at {node.endpoint}")
-            if health is not None:
-                click.echo(f"health is told at {health}")
+    def describe(node: MeshNode) -> Announcement:
+        fields = {"node": node.describe()["node"], "instance": node.instance}
+        return Announcement(
+            f"{service} serves {', '.join(names)} at {node.endpoint}",
+            {**fields, "address": node.endpoint, "flows": names},
+        )
 
     with refusals_of_node():
-        serve(make, serving, announce)
+        serve(make, serving, describe)
 
 
 @contextmanager
 def refusals_of_node() -> Iterator[None]:
     """Turn what a node refuses into errors that name the options."""
     try:
-        yield
-    except EndpointRefused as error:
-        if not error.reason.startswith("beyond"):
-            raise  # a port that needs a privilege
-        text = f"{error.endpoint}: beyond this machine only with --security and --authorized"
-        raise click.UsageError(f"{text}, or with --insecure") from error
+        with naming_key_options():
+            yield
     except InvalidAddress as error:  # of --name
         raise click.UsageError(str(error)) from error

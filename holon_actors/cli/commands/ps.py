@@ -44,11 +44,11 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Show the actors of a running system: mailboxes, ages, what each is at.
+    """Show each actor's state, mailbox and current message.
 
-    With PATH, shows the actor in full, with the stack of its current handler, and the actors below
-    it. ENDPOINT is tcp://host:port, ipc://path or the name of a local system. ENDPOINT may be left
-    out if only one local system runs.
+    With PATH, shows the details of that actor, including the stack of its current handler, and
+    lists the actors below it. ENDPOINT is tcp://host:port, ipc://path or the name of a local
+    system. It is optional if only one local system is running.
     """
     given = split_words(words)
     no_more(given)

@@ -44,15 +44,15 @@ _patient_access_options = partial(access_options, timeout_s=30.0)
 @click.group(
     name="raft",
     cls=CommandGroup,
-    epilog="Each COMMAND has --json and --debug, and all but force-new-group have --timeout and the"
-    " options for keys: see its --help.",
+    epilog="Every COMMAND accepts --json and --debug. All except force-new-group also accept"
+    " --timeout and the security options. See its --help.",
 )
 def command() -> None:
-    """Look at the Raft groups of a running system, and change who takes part.
+    """Inspect Raft groups and change their membership.
 
-    ENDPOINT is tcp://host:port, ipc://path or the name of a local system, and may be that of any
-    member. GROUP may be left out if the system has only one. Requests that only the leader can
-    handle are passed on to the leader.
+    ENDPOINT identifies any member: tcp://host:port, ipc://path or the name of a local system. GROUP
+    is optional if the system has only one group. Requests that only the leader can handle are
+    forwarded to the leader.
     """
 
 
@@ -73,9 +73,9 @@ def _status(words: Words, access: Access, as_json: bool) -> None:
         click.echo(status_text(status))
         click.echo(table_text(member_rows(status), of="members", width=terminal_width()))
         if status["joint"]:
-            note("the members are being changed: old and new ones decide together")
+            note("a membership change is in progress (joint consensus of old and new members)")
         if status["node"] not in [each["name"] for each in status["members"]]:
-            note("as far as it knows, it takes no part in the group")
+            note("this node is not a member of the group, according to its own log")
 
     run_on_member(words, access, look)
 
@@ -112,7 +112,7 @@ def _members(words: Words, access: Access, as_json: bool) -> None:
 )
 @access_options
 def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
-    """Show the end of a member's log."""
+    """Show the latest entries of a member's log."""
 
     async def look(member: MemberAddress) -> None:
         lines = await member.ask(ReadLog(last))
@@ -126,12 +126,13 @@ def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
 
 @command.command(name="add")
 @words_argument("ENDPOINT [GROUP] NAME ADDRESS")
-@click.option("--learner", is_flag=True, help="Add it without a vote, as a learner.")
+@click.option("--learner", is_flag=True, help="Add the member as a learner, which does not vote.")
 @_patient_access_options
 def _add(words: Words, learner: bool, access: Access, as_json: bool) -> None:
     """Add a member.
 
-    Start the new member first, with join=True. It has no vote until it has caught up with the log.
+    Start the new member first, with join=True. It does not vote until it has caught up with the
+    log.
     """
 
     def request(name: str, address: str) -> ChangeMembers:
@@ -148,7 +149,7 @@ def _add(words: Words, learner: bool, access: Access, as_json: bool) -> None:
 def _remove(words: Words, access: Access, as_json: bool) -> None:
     """Remove a member.
 
-    Its process goes on running until you end it.
+    The member's process keeps running until you stop it.
     """
 
     group, _ = run_at_leader(words, access, lambda name: _change(remove=[name]), needs=("NAME",))
@@ -159,7 +160,7 @@ def _remove(words: Words, access: Access, as_json: bool) -> None:
 @words_argument("ENDPOINT [GROUP] NAME")
 @_patient_access_options
 def _promote(words: Words, access: Access, as_json: bool) -> None:
-    """Give a learner a vote, once it has caught up."""
+    """Promote a learner to voter once it has caught up."""
 
     group, _ = run_at_leader(words, access, lambda name: _change(promote=[name]), needs=("NAME",))
     _report_done(group, as_json)
@@ -171,13 +172,13 @@ def _promote(words: Words, access: Access, as_json: bool) -> None:
     "--to",
     "target",
     metavar="NAME",
-    help="The new leader.  [default: the member with the longest log]",
+    help="Member to make the leader.  [default: the member with the longest log]",
 )
 @access_options
 def _transfer(words: Words, target: str | None, access: Access, as_json: bool) -> None:
-    """Make another member the leader."""
+    """Transfer leadership to another member."""
     if target == "":
-        raise click.UsageError("--to takes the name of a member")
+        raise click.UsageError("--to requires the name of a member")
     group, _ = run_at_leader(words, access, lambda: HandOver(target or ""))
     _report_done(group, as_json)
 
@@ -186,29 +187,31 @@ def _transfer(words: Words, target: str | None, access: Access, as_json: bool) -
 @words_argument("ENDPOINT [GROUP]")
 @access_options
 def _snapshot(words: Words, access: Access, as_json: bool) -> None:
-    """Have a member take a snapshot.
+    """Take a snapshot on a member.
 
-    The member saves its state, and drops the log entries that the snapshot covers.
+    The member saves its state and discards the log entries that the snapshot covers.
     """
     _, index = run_at_leader(words, access, TakeSnapshot)
     click.echo(dump_json({"index": index}) if as_json else f"snapshot at index {index}")
 
 
 @command.command(name="force-new-group")
-@words_argument("FOLDER [GROUP] NAME")
-@click.option("--address", metavar="ADDRESS", help="The address of NAME, if it was no member.")
+@words_argument("DIR [GROUP] NAME")
+@click.option(
+    "--address", metavar="ADDRESS", help="Address of NAME, if it was not a member of the old group."
+)
 @json_option
 @debug_option
 def _force_new_group(words: Words, address: str | None, as_json: bool) -> None:
-    """Start a new group from the data of one member.
+    """Create a new group from one member's data.
 
-    For groups of which a majority has lost its disks for good. FOLDER is the folder of the member
-    NAME, which must not be running. NAME becomes the only member of a new group, or of a new group
-    for each group in the folder. The remaining members of the old group cannot take part in the new
-    one.
+    Use this for disaster recovery, when a majority of the members have permanently lost their data.
+    DIR is the data directory of the member NAME, which must not be running. NAME becomes the only
+    member of the new group. Without GROUP, this applies to every group in DIR. The other members of
+    the old group cannot take part in the new one with their old data.
     """
     if len(words) not in (2, 3):
-        raise click.UsageError("give FOLDER [GROUP] NAME")
+        raise click.UsageError("expected DIR [GROUP] NAME")
     folder, *group, name = words
     wanted = group[0] if group else None
     forced = run_interruptible(force_new_group(name, folder, group=wanted, address=address))
@@ -216,9 +219,9 @@ def _force_new_group(words: Words, address: str | None, as_json: bool) -> None:
         click.echo(dump_json([asdict(each) for each in forced]))
         return
     for each in forced:
-        click.echo(f"{name} is the only member of {each.group}, and has it up to {each.last_index}")
+        click.echo(f"{name} is the only member of {each.group}, at log index {each.last_index}")
         if each.without:
-            note(f"{', '.join(each.without)} can come back with empty folders and join=True only")
+            note(f"{', '.join(each.without)} can only rejoin with empty directories and join=True")
 
 
 def _change(

@@ -95,7 +95,7 @@ class MemberAddress:
         leader, url = answers["leader"], answers["members"].get(answers["leader"])
         if refusal is None or refusal["reason"] != NOT_LEADER or url is None:
             return answers
-        note(f"{leader} at {url} leads: asking there")
+        note(f"forwarding the request to the leader, {leader} at {url}")
         async with attached(_target(leader, url), self.access) as system:
             return await MemberAddress(system, self.group, self.access).ask(request)
 
@@ -103,9 +103,9 @@ class MemberAddress:
         reason = refusal["reason"]
         text = str(ChangeRefused(self.group, reason, refusal["detail"]))
         if refusal["unknown"]:
-            text += "; it may have been done all the same"
+            text += "; the change may still have been applied"
         if reason == NOT_LEADER:
-            text += f"; {leader} leads" if leader else "; nobody leads just now"
+            text += f"; the leader is {leader}" if leader else "; there is currently no leader"
         return Declined("rejected" if reason in _PERMANENT else "failed", "ChangeRefused", text)
 
 
@@ -156,7 +156,9 @@ def run_at_leader(
             return member.group, await member.ask_leader(wanted)
         except (Declined, NodeNotAnswering) as error:
             if exit_code_of(error) == ExitCode.TIMEOUT:
-                note("it may go on: see `holon raft members`, or wait longer with --timeout")
+                note(
+                    "the change may still complete: check `holon raft members`, or raise --timeout"
+                )
             raise
 
     return _run(given, group, access, ask)
@@ -169,7 +171,7 @@ def _split_words(words: Words, needs: Words) -> tuple[Given, str | None, Words]:
     if len(given.rest) > most:
         raise click.UsageError(f"unexpected argument {given.rest[most]!r}")
     if len(given.rest) < len(needs):
-        raise click.UsageError(f"give ENDPOINT [GROUP] {' '.join(needs)}")
+        raise click.UsageError(f"expected ENDPOINT [GROUP] {' '.join(needs)}")
     group = given.rest[0] if len(given.rest) == most else None
     return given, group, given.rest[len(given.rest) - len(needs) :]
 
@@ -197,8 +199,8 @@ async def _group(system: Attached, wanted: str | None) -> str:
         raise Declined(
             "not-found",
             "",
-            f"several Raft groups are at {system.label}, name one: " + ", ".join(there),
+            f"several Raft groups at {system.label}; specify one: " + ", ".join(there),
         )
     what = "no Raft group" if wanted is None else f"no Raft group {wanted!r}"
-    has = f" (there is {', '.join(there)})" if there else ", or it still reads its log"
-    raise Declined("not-found", "", f"{what} is at {system.label}{has}")
+    has = f" (found: {', '.join(there)})" if there else ", or the member is still loading its log"
+    raise Declined("not-found", "", f"{what} at {system.label}{has}")

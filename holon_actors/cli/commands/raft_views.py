@@ -18,7 +18,7 @@ def status_text(status: dict[str, Any]) -> str:
         "group id": status["group_id"],
         "member": status["node"],
         "role": status["role"],
-        "leader": status["leader"] or "nobody it knows of",
+        "leader": status["leader"] or "unknown",
         "term": status["term"],
         "committed": status["commit_index"],
         "applied": status["applied_index"],
@@ -27,11 +27,11 @@ def status_text(status: dict[str, Any]) -> str:
         "snapshot": status["snapshot_index"],
         "sessions": status["sessions"],
         "waiting": status["waiting"],
-        "refused messages": status["refused"],
+        "rejected messages": status["refused"],
         "stopped": status["stopped"],
     }
     shown = {name: value for name, value in facts.items() if value not in ("", 0)}
-    return "\n".join(visible(f"{name:<17}{value}") for name, value in shown.items())
+    return "\n".join(visible(f"{name:<16} {value}") for name, value in shown.items())
 
 
 def member_rows(status: dict[str, Any]) -> list[dict[str, Any]]:
@@ -42,10 +42,10 @@ def member_rows(status: dict[str, Any]) -> list[dict[str, Any]]:
         {
             "member": each["name"],
             "address": each["address"],
-            "votes": "yes" if each["voter"] else "no",
-            "leads": "yes" if each["name"] == status["leader"] else "",
-            "has the log to": "" if each["match"] < 0 else each["match"],
-            "is sent to by": each["state"],
+            "voter": "yes" if each["voter"] else "no",
+            "leader": "yes" if each["name"] == status["leader"] else "",
+            "match index": "" if each["match"] < 0 else each["match"],
+            "replication": each["state"],
         }
         for each in status["members"]
     ]
@@ -59,7 +59,7 @@ def log_rows(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
             "term": line["term"],
             "kind": line["kind"],
             "bytes": line["size"],
-            "says": _short(line["text"]),
+            "content": _short(line["text"]),
         }
         for line in lines
     ]

@@ -51,8 +51,8 @@ _OF_THIS_PROCESS = frozenset(
 @click.command(name="run")
 @flow_argument
 @input_option(
-    "The input: a file, - for stdin, NAME=VALUE for a parameter (several times), JSON, or "
-    "plain text. Without it, parameters keep their defaults.",
+    "Input for the flow: a file, - for stdin, NAME=VALUE for a parameter (repeatable), JSON or "
+    "plain text. If omitted, parameters keep their defaults.",
 )
 @input_format_option
 @click.option(
@@ -60,11 +60,12 @@ _OF_THIS_PROCESS = frozenset(
     "form",
     type=click.Choice(get_args(OutputFormat)),
     default="auto",
-    help="auto: a list of objects is a table on a terminal, all else is JSON.",
+    help="Output format. auto prints a list of objects as a table on a terminal, and everything "
+    "else as JSON.",
 )
 @click.option("--output", metavar="FILE", help="Write the result to FILE instead of stdout.")
 @plan_options
-@click.option("--trace", is_flag=True, help="Show where the time went, per node, on stderr.")
+@click.option("--trace", is_flag=True, help="Print the time spent in each node to stderr.")
 @run_files_options
 @max_input_option("input")
 @timeout_option
@@ -86,13 +87,13 @@ def command(
     as_json: bool,
     **limits: Any,
 ) -> None:
-    """Run a flow on the actor engine and print its result.
+    """Run a flow and print its result.
 
-    A flow with one parameter takes the input as it is. A flow with several takes a list as
-    positional arguments, or an object as keyword arguments.
+    A flow with one parameter receives the input unchanged. For a flow with several parameters, a
+    list is unpacked into positional arguments, and an object into keyword arguments.
     """
     if as_json and form == "table":
-        raise click.UsageError("--json and --format table exclude each other")
+        raise click.UsageError("--json and --format table are mutually exclusive")
     if cluster is not None:
         _check_elsewhere()
     check_writable(output)
@@ -143,7 +144,7 @@ def _check_elsewhere() -> None:
     given = click.core.ParameterSource.COMMANDLINE
     for option in ctx.command.params:
         if option.name in _OF_THIS_PROCESS and ctx.get_parameter_source(option.name) is given:
-            raise click.UsageError(f"{option.opts[0]} and --on exclude each other")
+            raise click.UsageError(f"{option.opts[0]} and --on are mutually exclusive")
 
 
 def _show_times(spans: tuple[Span, ...], as_json: bool) -> None:

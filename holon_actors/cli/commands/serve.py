@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -20,12 +19,16 @@ from holon_actors.cli.commands.node import (
 from holon_actors.cli.options.configuration import option, strongest
 from holon_actors.cli.options.params import HOST_PORT
 from holon_actors.cli.servers.served_flows import flows_to_serve
-from holon_actors.cli.servers.serving import SERVING, ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import (
+    SERVING,
+    Announcement,
+    ServingOptions,
+    serve,
+    serving_options,
+)
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable
-    from contextlib import AbstractAsyncContextManager
 
     from holon_actors.cli.servers.server_group import ProtocolServer, ServerGroup
 
@@ -37,33 +40,60 @@ Files = tuple[str, str, str | None]  # a certificate, its key, and the authoriti
 
 @click.command(name="serve")
 @click.argument("target", metavar="FILE[:FLOW]")
-@option("--http", type=HOST_PORT, metavar="[HOST:]PORT", help="Serve over HTTP.")
-@option("--grpc", type=HOST_PORT, metavar="[HOST:]PORT", help="Serve over gRPC.")
+@option(
+    "--http",
+    type=HOST_PORT,
+    metavar="[HOST:]PORT",
+    help="Serve over HTTP on this port. HOST defaults to loopback.",
+)
+@option(
+    "--grpc",
+    type=HOST_PORT,
+    metavar="[HOST:]PORT",
+    help="Serve over gRPC on this port. HOST defaults to loopback.",
+)
 @click.option(
     "--mesh",
     "port",
     type=click.IntRange(0, 65_535),
     metavar="PORT",
-    help="Serve to the mesh, at this port of loopback; 0 picks a free one.",
+    help="Serve as a mesh node on this loopback port; 0 picks a free port.",
 )
 @option(
     "--tokens",
     metavar="TOKENS",
-    help="Callers over HTTP and gRPC have to send one of these bearer tokens, with commas between.",
+    help="Comma-separated bearer tokens. HTTP and gRPC clients must send one of them.",
 )
-@click.option("--cors", multiple=True, metavar="ORIGIN", help="Pages of ORIGIN may call over HTTP.")
-@click.option("--tls-cert", type=click.Path(exists=True), metavar="FILE", help="With --tls-key.")
-@click.option("--tls-key", type=click.Path(exists=True), metavar="FILE", help="With --tls-cert.")
+@click.option(
+    "--cors",
+    multiple=True,
+    metavar="ORIGIN",
+    help="Allow cross-origin HTTP requests from ORIGIN (repeatable).",
+)
+@click.option(
+    "--tls-cert",
+    type=click.Path(exists=True),
+    metavar="FILE",
+    help="TLS certificate in PEM format. Requires --tls-key.",
+)
+@click.option(
+    "--tls-key",
+    type=click.Path(exists=True),
+    metavar="FILE",
+    help="TLS private key in PEM format. Requires --tls-cert.",
+)
 @click.option(
     "--tls-clients",
     type=click.Path(exists=True),
     metavar="FILE",
-    help="Callers need a certificate that one of these authorities has issued.",
+    help="Require client certificates issued by one of the CAs in FILE (mutual TLS).",
 )
-@click.option("--access-log", is_flag=True, help="Log each request over HTTP.")
-@click.option("--proto", is_flag=True, help="Print the .proto of the flows for gRPC, and leave.")
+@click.option("--access-log", is_flag=True, help="Log every HTTP request.")
+@click.option("--proto", is_flag=True, help="Print the gRPC .proto file for the flows and exit.")
 @click.option(
-    "--reload/--no-reload", help="Start anew when a Python file beside FILE changes.", default=False
+    "--reload/--no-reload",
+    help="Restart the server when a Python file in or below FILE's directory changes.",
+    default=False,
 )
 @node_options
 @serving_options
@@ -79,24 +109,24 @@ def command(
     access_log: bool,
     proto: bool,
     reload: bool,
-    as_json: bool,
     **options: Any,
 ) -> None:
-    """Serve every flow of FILE, until SIGTERM or Ctrl-C.
+    """Serve the flows of a file over HTTP, gRPC or the mesh.
 
-    All protocols share one engine. `holon node` is the short form for the mesh alone.
+    Runs until SIGTERM or Ctrl-C, then shuts down gracefully. All protocols share one engine. `holon
+    node` is a shorthand for serving the mesh only.
     """
     if proto:
         click.echo(_proto_of(target), nl=False)
         return
     mesh = strongest(click.get_current_context(), "port", "bind")
     if len(mesh) > 1:
-        raise click.UsageError("either --mesh or --bind")
+        raise click.UsageError("specify either --mesh or --bind")
     if not (http or grpc or mesh):
-        raise click.UsageError("one of --http PORT, --grpc PORT and --mesh PORT, or several")
+        raise click.UsageError("specify at least one of --http PORT, --grpc PORT and --mesh PORT")
     allowed = _tokens_of(tokens)
     if allowed and http is None and grpc is None:
-        raise click.UsageError("--tokens is for --http and --grpc: callers of the mesh have keys")
+        raise click.UsageError("--tokens is for --http and --grpc; the mesh uses keys instead")
     tls = _tls_of(tls_cert, tls_key, tls_clients)
     if reload:
         from holon_actors.cli.servers.reloading import serve_again  # noqa: PLC0415  # for development
@@ -104,7 +134,7 @@ def command(
         serve_again(target)
         return
     if http is None and grpc is None:
-        serve_node(target, as_json=as_json, port_option="--mesh", **options)
+        serve_node(target, port_option="--mesh", **options)
         return
     flows = flows_to_serve(target)
     serving = ServingOptions(**{name: options.pop(name) for name in SERVING})
@@ -136,29 +166,16 @@ def command(
             async with ServerGroup(engine, found) as servers:
                 yield servers
 
-    _serve_group(make, sorted({flow.meta.name for flow in flows}), serving, as_json=as_json)
-
-
-def _serve_group(
-    make: Callable[[], AbstractAsyncContextManager[ServerGroup]],
-    names: list[str],
-    serving: ServingOptions,
-    *,
-    as_json: bool,
-) -> None:
-    """Run several servers until a signal comes."""
-
-    def announce(servers: ServerGroup, health: str | None) -> None:
-        found = servers.addresses | ({} if health is None else {"health": health})
-        if as_json:
-            click.echo(json.dumps({**found, "flows": names}))
-            return
-        click.echo(f"serving {', '.join(names)}")
-        for way, address in found.items():
-            click.echo(f"  {way} at {address}")
-
+    names = sorted({flow.meta.name for flow in flows})
     with refusals_of_node():
-        serve(make, serving, announce)
+        serve(make, serving, lambda servers: _announcement(servers, names))
+
+
+def _announcement(servers: ServerGroup, names: list[str]) -> Announcement:
+    lines = [f"  {protocol} at {address}" for protocol, address in servers.addresses.items()]
+    return Announcement(
+        "\n".join([f"serving {', '.join(names)}", *lines]), {**servers.addresses, "flows": names}
+    )
 
 
 def _tokens_of(text: str | None) -> list[str]:
@@ -169,14 +186,14 @@ def _tokens_of(text: str | None) -> list[str]:
         return []
     tokens = [token.strip() for token in text.split(",") if token.strip()]
     if not tokens:
-        raise click.UsageError("--tokens, or the file with them, is empty")
+        raise click.UsageError("--tokens, HOLON_TOKENS or the token file is empty")
     return tokens
 
 
 def _tls_of(certificate: str | None, key: str | None, clients: str | None) -> Files | None:
     """Return the files, if they are a certificate and its key. Raises `UsageError`."""
     if (certificate is None) != (key is None):
-        raise click.UsageError("--tls-cert and --tls-key belong together")
+        raise click.UsageError("--tls-cert and --tls-key must be used together")
     if certificate is None or key is None:
         if clients is not None:
             raise click.UsageError("--tls-clients needs --tls-cert and --tls-key")
@@ -184,13 +201,13 @@ def _tls_of(certificate: str | None, key: str | None, clients: str | None) -> Fi
     try:
         _context_of((certificate, key, None))
     except OSError as error:  # `SSLError` is one
-        text = f"--tls-cert {certificate!r}, --tls-key {key!r}: no certificate with its key, in PEM"
+        text = f"--tls-cert {certificate!r}, --tls-key {key!r}: not a PEM certificate and its key"
         raise click.UsageError(f"{text} ({error.strerror or error})") from error
     files = certificate, key, clients
     try:
         _context_of(files)
     except OSError as error:
-        text = f"--tls-clients {clients!r}: no certificates, in PEM ({error.strerror or error})"
+        text = f"--tls-clients {clients!r}: no PEM certificates found ({error.strerror or error})"
         raise click.UsageError(text) from error
     return files
 

@@ -19,7 +19,9 @@ TRANSIT_S = 2.0
 
 @click.command(name="stop")
 @words_argument("[ENDPOINT] PATH")
-@click.option("--kill", is_flag=True, help="Cancel its current message.")
+@click.option(
+    "--kill", is_flag=True, help="Cancel the actor's current message instead of waiting for it."
+)
 @yes_option
 @access_options
 def command(
@@ -29,15 +31,16 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """End an actor of a running system, and wait until it has ended.
+    """Stop an actor and wait until it has stopped.
 
-    The actor finishes its current message first. Unread messages become dead letters. Without
-    ENDPOINT, the system that was found is named on stderr, and on a terminal you are asked first.
+    The actor finishes its current message first. Unread messages become dead letters. If you omit
+    ENDPOINT, the command prints the system that it found to stderr, and asks for confirmation on a
+    terminal.
     """
     given = split_words(words)
     path = given.path
     if path is None:
-        raise click.UsageError("give the PATH of an actor, such as /user/ada")
+        raise click.UsageError("missing PATH of an actor, such as /user/ada")
     no_more(given)
     given = confirmed(given, f"stop {path}", yes=yes, as_json=as_json)
 

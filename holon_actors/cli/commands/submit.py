@@ -1,4 +1,4 @@
-"""`holon submit`: hand over a job that goes on without this command."""
+"""`holon submit`: submit a job that keeps running after the command exits."""
 
 from __future__ import annotations
 
@@ -36,12 +36,25 @@ __all__ = ["command"]
 @input_format_option
 @max_input_option("input")
 @job_options
-@click.option("--id", "job_id", metavar="ID", help="Name the job. An id is accepted only once.")
 @click.option(
-    "--priority", type=int, default=0, show_default=True, metavar="N", help="Higher ones go first."
+    "--id",
+    "job_id",
+    metavar="ID",
+    help="ID for the job. Submitting the same ID again does not create a second job.",
 )
 @click.option(
-    "--deadline", type=DURATION, metavar="DURATION", help="End the job if it takes longer."
+    "--priority",
+    type=int,
+    default=0,
+    show_default=True,
+    metavar="N",
+    help="Priority of the job. Higher priorities run first.",
+)
+@click.option(
+    "--deadline",
+    type=DURATION,
+    metavar="DURATION",
+    help="Fail the job if it takes longer than this.",
 )
 @partial(access_options, timeout_s=30.0)
 def command(
@@ -58,9 +71,10 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Hand a flow and its input to a coordinator, and print the id of the job.
+    """Submit a job to a coordinator and print its ID.
 
-    The job goes on without this command. `holon jobs result ID` waits for its result.
+    The job keeps running after this command exits. Use `holon jobs result ID` to wait for its
+    result.
     """
     flow = flow_to_call(target)
     value = input_of(flow, sources, max_input, input_format, as_json=as_json)
@@ -78,6 +92,6 @@ def command(
 async def _submit(
     where: str, flow: Flow[Any, Any], value: Any, access: Access, options: dict[str, Any]
 ) -> str:
-    limit = time_limit("handing over the job", access.timeout_s)
+    limit = time_limit("submitting the job", access.timeout_s)
     async with cluster_at(where, access) as cluster, limit:
         return (await cluster.submit(flow, value, **options)).id

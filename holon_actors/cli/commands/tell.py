@@ -29,12 +29,14 @@ def command(
     max_input: int,
     as_json: bool,
 ) -> None:
-    """Send a message to an actor of a running system.
+    """Send a message to an actor.
 
-    MESSAGE is JSON, @FILE for a file (JSON, JSON Lines, CSV, YAML or TOML), or - for stdin.
-    {"type": "Deposit", "amount": 5} is sent as a Deposit; a value without a type is sent as it is.
-    Waits only if a bounded mailbox is full. Without ENDPOINT, the system that was found is named on
-    stderr, and on a terminal you are asked first.
+    MESSAGE is JSON, @FILE to read a file (JSON, JSON Lines, CSV, YAML or TOML), or - to read stdin.
+    {"type": "Deposit", "amount": 5} is sent as a Deposit message. A value without a type is sent
+    unchanged.
+
+    The command waits only if a bounded mailbox is full. If you omit ENDPOINT, it prints the system
+    that it found to stderr, and asks for confirmation on a terminal.
     """
     message = read_message(words, input_format, max_input)
     given = confirmed(message.words, f"tell {message.path}", yes=yes, as_json=as_json)

@@ -38,19 +38,23 @@ __all__ = ["command"]
 
 @click.command(name="test")
 @flow_argument
-@click.option("--test-cases", "cases_file", metavar="FILE", required=True, help="The cases.")
-@click.option("--filter", "pattern", metavar="TEXT", help="Only cases with TEXT in their name.")
-@click.option("--fail-fast", is_flag=True, help="Skip the rest after the first failure.")
+@click.option(
+    "--test-cases", "cases_file", metavar="FILE", required=True, help="File with the test cases."
+)
+@click.option(
+    "--filter", "pattern", metavar="TEXT", help="Run only the cases whose name contains TEXT."
+)
+@click.option("--fail-fast", is_flag=True, help="Skip the remaining cases after the first failure.")
 @click.option("--junit", metavar="FILE", help="Write a JUnit XML report to FILE.")
 @click.option(
     "--case-timeout",
     type=DURATION,
     metavar="DURATION",
-    help='Fail a case that takes longer ("5s") and has no "timeout" of its own.',
+    help='Timeout for each case that has no "timeout" of its own (such as "5s").',
 )
 @plan_options
 @input_format_option
-@max_input_option("file of cases")
+@max_input_option("test case file")
 @timeout_option
 @json_option
 @debug_option

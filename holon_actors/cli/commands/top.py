@@ -33,13 +33,13 @@ ROWS = 40
     default="1s",
     show_default=True,
     metavar="DURATION",
-    help="The time between two refreshes.",
+    help="Refresh interval.",
 )
 @click.option(
     "--count",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Print N tables instead of showing the screen.  [default: 1, without a terminal]",
+    help="Print N tables instead of the interactive view.  [default: 1 without a terminal]",
 )
 @access_options
 def command(
@@ -50,11 +50,10 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Watch the actors of a running system, the busiest first.
+    """Show a live table of actors, busiest first.
 
-    The screen refreshes by itself. Keys: d, a, b, p, r, n sort, Enter shows an actor with its
-    stack, q quits. Without a terminal, or with --json or --count, tables are printed one after the
-    other.
+    Press d, a, b, p, r or n to sort, Enter to show an actor and its stack, and q to quit. Without a
+    terminal, or with --json or --count, the command prints plain snapshots instead.
     """
     given = split_words(words)
     no_more(given)

@@ -36,8 +36,8 @@ TOP = "/user"
 
 @click.command(name="trace")
 @words_argument("[ENDPOINT] [PATH]")
-@click.option("--count", type=click.IntRange(min=1), metavar="N", help="End after N messages.")
-@click.option("--for", "period", type=DURATION, metavar="DURATION", help="End after this long.")
+@click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N messages.")
+@click.option("--for", "period", type=DURATION, metavar="DURATION", help="Exit after this long.")
 @node_options
 def command(
     words: tuple[str, ...],
@@ -49,10 +49,11 @@ def command(
     insecure: bool,
     as_json: bool,
 ) -> None:
-    """Follow the messages of the actors at and below PATH (/user), live.
+    """Print messages as actors handle them.
 
-    Prints a line per message: time, sender, recipient, message and outcome. Ends on Ctrl-C, or as
-    --for and --count say. --timeout ends it too, with exit code 124.
+    Follows the actors at and below PATH (default: /user), and prints one line per message: time,
+    sender, recipient, message and outcome. Runs until Ctrl-C, or until --for or --count is reached.
+    --timeout also stops it, with exit code 124.
     """
     given = split_words(words)
     no_more(given)
@@ -100,7 +101,7 @@ class _Follower:
         if self._left is not None:
             self._left -= len(records)
         if batch.dropped:
-            note(f"{batch.dropped} messages came too fast to show")
+            note(f"{batch.dropped} messages were not shown because they arrived too fast")
 
 
 async def _end(system: Attached, trace: int) -> None:

@@ -18,7 +18,7 @@ __all__ = ["command"]
 
 @click.command(name="tree")
 @words_argument("[ENDPOINT] [PATH]")
-@click.option("--levels", type=click.IntRange(min=0), metavar="N", help="Go N levels down.")
+@click.option("--levels", type=click.IntRange(min=0), metavar="N", help="Descend at most N levels.")
 @click.option(
     "--limit",
     type=click.IntRange(min=1, max=20_000),
@@ -35,10 +35,10 @@ def command(
     access: Access,
     as_json: bool,
 ) -> None:
-    """Draw the actors of a running system as a tree.
+    """Show the supervision tree.
 
-    ENDPOINT is tcp://host:port, ipc://path or the name of a local system. ENDPOINT may be left out
-    if only one local system runs. The tree begins at PATH.
+    The tree starts at PATH. ENDPOINT is tcp://host:port, ipc://path or the name of a local system.
+    It is optional if only one local system is running.
     """
     given = split_words(words)
     no_more(given)

@@ -25,16 +25,20 @@ Words = tuple[str, ...]
     "--format",
     "form",
     type=click.Choice(get_args(Format)),
-    help="What to write; svg needs Graphviz.  [default: dot]",
+    help="Output format; svg requires Graphviz.  [default: dot]",
 )
 @click.option("--output", metavar="FILE", help="Write to FILE instead of stdout.")
 @input_option(
-    "Run the flow on this input, as `holon run` does, and show where the time went.",
+    "Run the flow on this input, as `holon run` does, and show the time spent in each node.",
 )
-@click.option("--actors", "part", flag_value="actors", help="Draw the actors of a system.")
-@click.option("--mesh", "part", flag_value="mesh", help="Draw the mesh that a node sees.")
+@click.option(
+    "--actors", "part", flag_value="actors", help="Draw the supervision tree of a running system."
+)
+@click.option("--mesh", "part", flag_value="mesh", help="Draw the mesh as one node sees it.")
 @click.option("--raft", "part", flag_value="raft", help="Draw the Raft group of a member.")
-@click.option("--group", metavar="GROUP", help="With --raft: this group, if there are several.")
+@click.option(
+    "--group", metavar="GROUP", help="Raft group to draw, if there are several. Requires --raft."
+)
 @node_options
 def command(
     target: str,
@@ -51,15 +55,15 @@ def command(
 ) -> None:
     """Draw a flow's graph as DOT, Mermaid, JSON or SVG.
 
-    The file is imported; its flows are not run, unless there is an --input. With --actors, --mesh
-    or --raft, give the ENDPOINT of a running system instead of a file.
+    Imports the file, but runs the flow only if you pass --input. With --actors, --mesh or --raft,
+    pass the ENDPOINT of a running system instead of a file.
     """
     if as_json and form not in (None, "json"):
-        raise click.UsageError(f"--json and --format {form} exclude each other")
+        raise click.UsageError(f"--json and --format {form} are mutually exclusive")
     if part is not None and sources:
-        raise click.UsageError(f"--{part} and --input exclude each other")
+        raise click.UsageError(f"--{part} and --input are mutually exclusive")
     if group is not None and part != "raft":
-        raise click.UsageError("--group belongs to --raft")
+        raise click.UsageError("--group requires --raft")
     check_writable(output)
     chosen: Format = "json" if as_json else form or "dot"
     if part is None:

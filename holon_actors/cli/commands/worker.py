@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 import click
 
-from holon_actors.cli.options.cluster import addresses_of, naming_key_options, peer_options
+from holon_actors.cli.options.cluster import (
+    addresses_of,
+    naming_key_options,
+    peer_arguments,
+    peer_options,
+)
 from holon_actors.cli.options.configuration import option
-from holon_actors.cli.options.mesh import curve_of
 from holon_actors.cli.servers.served_flows import flows_of_packages, flows_to_serve
-from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
 from holon_actors.distributed import Worker
 
 __all__ = ["command"]
@@ -19,22 +22,24 @@ __all__ = ["command"]
 
 @click.command(name="worker")
 @click.argument("target", metavar="[FILE[:FLOW]]", required=False)
-@option("--bind", metavar="ENDPOINT", help="Where coordinators find it.")
+@option("--bind", metavar="ENDPOINT", help="Endpoint to listen on for coordinators.")
 @option(
-    "--join", metavar="ADDRESSES", help="Dial these coordinators instead, with commas between them."
+    "--join",
+    metavar="ADDRESSES",
+    help="Comma-separated addresses of coordinators to connect to, instead of listening.",
 )
 @option(
     "--import",
     "packages",
     multiple=True,
     metavar="PACKAGE",
-    help="Run the flows of this package too, and of all modules in it. May be given several times.",
+    help="Also run the flows of this package and all its modules (repeatable).",
 )
 @option(
     "--concurrency",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Run at most N tasks at once.  [default: the number of cores]",
+    help="Maximum number of concurrent tasks.  [default: number of CPU cores]",
 )
 @peer_options
 @serving_options
@@ -45,23 +50,18 @@ def command(
     packages: tuple[str, ...],
     concurrency: int | None,
     name: str | None,
-    advertise: str | None,
-    key: str | None,
-    authorized: str | None,
-    insecure: bool,
-    heartbeat: float,
-    as_json: bool,
-    **serving: Any,
+    **options: Any,
 ) -> None:
-    """Run the tasks of coordinators, until SIGTERM or Ctrl-C.
+    """Run tasks for a coordinator.
 
-    Only the flows of FILE, and those of --import, run here. Leaves with 0 after the tasks under way
-    have ended, and with 1 if some had to be cancelled: other workers run these.
+    The worker runs only the flows of FILE and of --import, until SIGTERM or Ctrl-C. Exits with 0
+    once the running tasks have finished, or with 1 if some had to be cancelled. Those are retried
+    on other workers.
     """
     if bind is None and join is None:
-        raise click.UsageError("--bind for coordinators to dial, or --join to dial them")
+        raise click.UsageError("specify --bind to listen for coordinators, or --join to connect")
     if target is None and not packages:
-        raise click.UsageError("which flows? Give FILE or --import PACKAGE")
+        raise click.UsageError("no flows to run: specify FILE or --import PACKAGE")
     flows = flows_of_packages(packages)
     if target is not None:
         flows = [*flows_to_serve(target), *flows]
@@ -73,23 +73,16 @@ def command(
             join=addresses_of("--join", join),
             max_concurrency=concurrency,
             name=name,
-            advertise=advertise,
-            security=curve_of(key, authorized),
-            insecure=insecure,
-            heartbeat=heartbeat,
+            **peer_arguments(options),
         )
 
-    def announce(worker: Worker, health: str | None) -> None:
+    def describe(worker: Worker) -> Announcement:
         names = sorted({flow.meta.name for flow in flows})
-        if as_json:
-            more = {} if health is None else {"health": health}
-            found = {"worker": worker.name, "address": worker.endpoint, "flows": names}
-            click.echo(json.dumps(found | more))
-            return
         at = "" if worker.endpoint is None else f" at {worker.endpoint}"
-        click.echo(f"{worker.name} runs {', '.join(names)}{at}")
-        if health is not None:
-            click.echo(f"health is told at {health}")
+        return Announcement(
+            f"{worker.name} runs {', '.join(names)}{at}",
+            {"worker": worker.name, "address": worker.endpoint, "flows": names},
+        )
 
     with naming_key_options():
-        serve(make, ServingOptions(**serving), announce)
+        serve(make, ServingOptions.of(options), describe)

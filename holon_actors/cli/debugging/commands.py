@@ -23,27 +23,27 @@ __all__ = ["HELP", "LEAVE", "Answer", "Commands", "verb_of"]
 
 LEAVE = "quit"
 HELP = {
-    "step": "run the node that the flow stands at, and stop at the next one",
-    "into": "stop at the first node within this one",
-    "out": "run to the end of the composition around this node",
+    "step": "run the current node and pause at the next one",
+    "into": "pause at the first node inside this one",
+    "out": "run to the end of the enclosing composition",
     "resume": "run to the next breakpoint, or to the end",
     "to NODE": "run to a node",
-    "pause": "stop a flow that runs on after Ctrl-C",
-    "back": "go back to the node before (in a recording)",
-    "restart": "begin anew, with the same input",
-    "break NODE [if PYTHON]": "stop before a node, if an expression of `value` is true",
-    "break tag TAG [if PYTHON]": "stop before the nodes with a tag",
-    "break error [NODE] [if PYTHON]": "stop after an error, with `error` in the expression",
+    "pause": "pause a flow that is still running after Ctrl-C",
+    "back": "go back to the previous node (recordings only)",
+    "restart": "restart the flow with the same input",
+    "break NODE [if PYTHON]": "pause before a node; the condition can use `value`",
+    "break tag TAG [if PYTHON]": "pause before every node with this tag",
+    "break error [NODE] [if PYTHON]": "pause after an error; the condition can use `error`",
     "break": "list the breakpoints",
-    "clear [NUMBER]": "remove a breakpoint, or all",
-    "edit VALUE": "replace the value that is about to enter the node; after an error, run it again",
-    "state": "show where the flow is",
-    "value": "show the whole value",
-    "stack": "show the nodes around this one",
-    "history": "show what every node got and returned",
-    "save FILE": "write the run to a file for `holon debug FILE`",
-    "case FILE [NAME]": "add the run to a file of cases for `holon test`",
-    "quit": "cancel the flow and leave",
+    "clear [NUMBER]": "remove one breakpoint, or all of them",
+    "edit VALUE": "replace the input of the current node; after an error, retry the node",
+    "state": "show the current position",
+    "value": "show the full value",
+    "stack": "show the enclosing nodes",
+    "history": "show the input and result of every node",
+    "save FILE": "save the run as a recording for `holon debug FILE`",
+    "case FILE [NAME]": "save the run as a test case for `holon test`",
+    "quit": "cancel the flow and exit",
 }
 _VERBS = tuple(dict.fromkeys(line.split()[0] for line in HELP))
 _OTHER_NAMES = {
@@ -76,7 +76,7 @@ def verb_of(word: str) -> str:
     """Return the command that a word stands for. Raises UsageError."""
     verb = _OTHER_NAMES.get(word, word)
     if verb not in _VERBS:
-        raise click.UsageError(f"no command {word!r}; try 'help'")
+        raise click.UsageError(f"unknown command {word!r}; try 'help'")
     return verb
 
 
@@ -119,12 +119,14 @@ class Commands:
     def _move(self, verb: str, node: str) -> Stop:
         if verb not in self._flow.moves:
             raise click.UsageError(
-                f"{verb!r} is not for this: nothing runs"
+                f"{verb!r} is not available in a recording"
                 if verb == "pause"
-                else f"{verb!r} is for recordings"
+                else f"{verb!r} is only available in a recording"
             )
         if (verb == "to") != bool(node):
-            raise click.UsageError("to NODE" if verb == "to" else f"{verb!r} takes nothing else")
+            raise click.UsageError(
+                "usage: to NODE" if verb == "to" else f"{verb!r} takes no arguments"
+            )
         return self._flow.move(verb, node)
 
     # --- looking ---
@@ -163,7 +165,7 @@ class Commands:
     def _clear(self, rest: str) -> Answer:
         flow = self._running("clear")
         if rest and not rest.isdecimal():
-            raise click.UsageError("clear [NUMBER]")
+            raise click.UsageError("usage: clear [NUMBER]")
         for number in [int(rest)] if rest else [1] * len(flow.breakpoints):
             flow.remove_breakpoint(number)
         return self._break("")
@@ -171,20 +173,20 @@ class Commands:
     def _edit(self, rest: str) -> Answer:
         flow = self._running("edit")
         if not rest:
-            raise click.UsageError("edit VALUE")
+            raise click.UsageError("usage: edit VALUE")
         flow.edit(rest)
         return self._state("")
 
     def _running(self, verb: str) -> LiveRun:
         if not isinstance(self._flow, LiveRun):
-            raise click.UsageError(f"{verb!r} is for flows that run, and this is a recording")
+            raise click.UsageError(f"{verb!r} needs a running flow, but this is a recording")
         return self._flow
 
     # --- keeping ---
 
     def _save(self, rest: str) -> Answer:
         if not rest:
-            raise click.UsageError("save FILE")
+            raise click.UsageError("usage: save FILE")
         check_writable(rest, "save")
         self._flow.recording().save(rest)
         return Answer(f"saved as {rest}", {"saved": rest})
@@ -192,7 +194,7 @@ class Commands:
     def _case(self, rest: str) -> Answer:
         words = shlex.split(rest)
         if not words:
-            raise click.UsageError("case FILE [NAME]")
+            raise click.UsageError("usage: case FILE [NAME]")
         name = add_case(words[0], self._flow.recording(), " ".join(words[1:]) or None)
         return Answer(f"added {name!r} to {words[0]}", {"case": name})
 
@@ -213,7 +215,7 @@ def add_case(path: str, recording: Recording, name: str | None) -> str:
     cases = _read(path)
     taken = {case.get("name") for case in cases if isinstance(case, dict)}
     if name is not None and name in taken:
-        raise CaseFileError(f"test cases {path!r}", f"{name!r} is there already")
+        raise CaseFileError(f"test cases {path!r}", f"a case named {name!r} already exists")
     case = recording.test_case(name)
     first, number = case["name"], 1
     while case["name"] in taken:
@@ -232,7 +234,7 @@ def _read(path: str) -> list[Any]:
     except FileNotFoundError:
         return []
     except (OSError, ValueError) as error:
-        raise CaseFileError(where, f"not JSON that a case can be added to: {error}") from None
+        raise CaseFileError(where, f"cannot add a case to invalid JSON: {error}") from None
     if not isinstance(cases, list):
         raise CaseFileError(where, "not a list of cases")
     return cases

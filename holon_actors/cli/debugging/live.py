@@ -46,7 +46,7 @@ class LiveRun:
         traceback: TracebackType | None,
     ) -> None:
         # A function that blocks cannot be cancelled. It ends with the process.
-        ending = threading.Thread(target=self._debugger.stop, name="debugger's end", daemon=True)
+        ending = threading.Thread(target=self._debugger.stop, name="debugger stop", daemon=True)
         ending.start()
         ending.join(_END_S)
 
@@ -144,7 +144,7 @@ class LiveRun:
             case [node]:
                 place = {"node": node}
             case _:
-                raise click.UsageError("break NODE, break tag TAG or break error [NODE]")
+                raise click.UsageError("usage: break NODE, break tag TAG or break error [NODE]")
         if condition:
             place["when"] = _condition(condition, "error" if "on_error" in place else "value")
         return self._debugger.set_breakpoint(**place)
@@ -167,5 +167,5 @@ def _condition(text: str, name: str) -> Callable[[Any], object]:
     try:
         code = compile(text, "<condition>", "eval")
     except SyntaxError as error:
-        raise click.UsageError(f"the condition {text!r} is no Python: {error.msg}") from None
+        raise click.UsageError(f"the condition {text!r} is not valid Python: {error.msg}") from None
     return lambda found: eval(code, {name: found})  # noqa: S307  # the user's own, as the flow is

@@ -51,7 +51,7 @@ def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, .
 def _note_on(unclear: re.Match[str], skipped: int) -> str:
     line = unclear.string.count("\n", 0, unclear.start(1)) + skipped + 1
     return (
-        f"line {line}: {unclear[1]} has a decimal point; if the point groups thousands, save the "
+        f"line {line}: {unclear[1]} has a decimal point; if it is a thousands separator, save the "
         "file without it"
     )
 
@@ -107,14 +107,14 @@ def _delimiter_of(text: str, where: str) -> str:
         if others:
             raise InputRejected(
                 where,
-                "line 1 has one cell, the others more: is it a title, or are quotes missing?",
+                "line 1 has one cell, later lines have more: is it a title, or are quotes missing?",
             )
         return ","
     fitting = [delimiter for delimiter in found if len(set(widths[delimiter])) == 1]
     if len(fitting or found) > 1:
         names = " or ".join(_DELIMITERS[delimiter] for delimiter in fitting or found)
         raise InputRejected(
-            where, f"cells may be separated by {names}: write sep=, or sep=; in a line before"
+            where, f"the delimiter could be {names}: add a first line such as sep=, or sep=;"
         )
     return (fitting or found)[0]
 
@@ -155,7 +155,7 @@ def _record(header: list[str], row: Row, where: str) -> dict[str, str]:
     if len(cells) != width and (len(cells) < width or any(each.strip() for each in cells[width:])):
         raise InputRejected(
             where,
-            f"line {line} has another number of cells than the header, {len(cells)} for {width}: "
+            f"line {line} has the wrong number of cells ({len(cells)}, the header has {width}): "
             "is the first line a title, or are quotes missing?",
         )
     return dict(zip(header, cells, strict=False))

@@ -19,11 +19,11 @@ _UTF_8_HINT = "save it as UTF-8"
 
 # What begins like this is no text.
 _OTHER_FILES = {
-    b"PK\x03\x04": "it is an archive, or a workbook to save as CSV",
+    b"PK\x03\x04": "it is a ZIP archive or a workbook; save a workbook as CSV",
     b"\xd0\xcf\x11\xe0": "it is an old workbook; save it as CSV",
-    b"BZh": "it is compressed with bzip2; gzip can be read",
-    b"\xfd7zXZ": "it is compressed with xz; gzip can be read",
-    b"(\xb5/\xfd": "it is compressed with zstd; gzip can be read",
+    b"BZh": "it is compressed with bzip2; only gzip is supported",
+    b"\xfd7zXZ": "it is compressed with xz; only gzip is supported",
+    b"(\xb5/\xfd": "it is compressed with zstd; only gzip is supported",
     b"PAR1": "it is a Parquet file; save it as CSV or JSON Lines",
 }
 
@@ -51,10 +51,10 @@ def decompress(content: bytes, limit: int, where: str) -> bytes:
         if left <= 0:
             raise too_large(where, limit)
         if not member.eof:
-            raise InputRejected(where, "damaged gzip data: the end is missing")
+            raise InputRejected(where, "damaged gzip data: the data is truncated")
         content = member.unused_data.lstrip(b"\0")  # members may be padded
     if content:
-        raise InputRejected(where, "damaged gzip data: something else follows")
+        raise InputRejected(where, "damaged gzip data: trailing data after the end")
     return b"".join(parts)
 
 

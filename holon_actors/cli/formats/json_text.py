@@ -19,9 +19,9 @@ __all__ = ["number_reader", "parse_json", "parse_json_lines"]
 # What people and other programs write that is not JSON, and what to tell them.
 _HINTS = {
     ("//", "/*", "#"): "JSON has no comments",
-    ("'", "\u2018", "\u2019", "\u201c", "\u201d"): 'texts are in "straight double quotes"',
+    ("'", "\u2018", "\u2019", "\u201c", "\u201d"): 'strings need "straight double quotes"',
     ("True", "False", "None"): "write true, false or null",
-    ("```",): "leave out the lines with ```",
+    ("```",): "remove the lines with ```",
 }
 
 
@@ -78,7 +78,9 @@ def _parse(text: str, where: str, decoder: json.JSONDecoder, line: int | None) -
     except json.JSONDecodeError as error:
         place = f"line {line or error.lineno} column {error.colno}"
         several = line is None and error.lineno > 1 and error.msg == "Extra data"
-        hint = "; a value on each line is the format jsonl" if several else _hint(text, error.pos)
+        hint = (
+            "; for one value per line, use the format jsonl" if several else _hint(text, error.pos)
+        )
         raise InputRejected(where, f"not {what}: {error.msg} at {place}{hint}") from error
     except ValueError as error:
         at = "" if line is None else f" at line {line}"
@@ -89,7 +91,7 @@ def _hint(text: str, place: int) -> str:
     """Return what to write instead of the text at `place`, or nothing if it is not known."""
     found = text[place : place + 10]
     if found[:1] in ("]", "}") and text[:place].rstrip().endswith(","):
-        return "; the comma before it is too many"
+        return "; remove the trailing comma"
     return next((f"; {hint}" for starts, hint in _HINTS.items() if found.startswith(starts)), "")
 
 

@@ -95,8 +95,8 @@ class _Builder:
         """Yield a line for each of the first unclear values."""
         for line, text in self._unclear[:_NOTES_MAX]:
             yield (
-                f'line {line}: {text} is read as the text "{text}", as versions of YAML differ; '
-                "write it in quotes, or as in JSON"
+                f'line {line}: {text} is read as the string "{text}", because YAML versions '
+                "disagree on it; quote it, or write it as in JSON"
             )
         if len(self._unclear) > _NOTES_MAX:
             yield f"{len(self._unclear) - _NOTES_MAX} more values like these"
@@ -107,7 +107,7 @@ class _Builder:
             case "DocumentStartEvent":
                 self.documents += 1
                 if self.documents > 1:
-                    raise self._refused(event, "a second document begins")
+                    raise self._refused(event, "a second document starts")
             case "ScalarEvent":
                 self._take_scalar(event)
             case "AliasEvent":
@@ -122,7 +122,7 @@ class _Builder:
         if parent is not None and type(parent.value) is dict and parent.key is None:
             parent.key = event.value
             if parent.key in parent.value:
-                raise self._refused(event, f"the key {event.value!r} comes twice")
+                raise self._refused(event, f"duplicate key {event.value!r}")
             return
         self._check_tag(event, "str")
         value = self._plain(event) if event.implicit[0] else event.value
@@ -200,7 +200,7 @@ class _Builder:
     def _count(self, event: Any, more: int) -> None:
         self.values += more
         if self.values > self.values_max:
-            raise self._refused(event, f"aliases stand for more than {self.values_max} values")
+            raise self._refused(event, f"aliases expand to more than {self.values_max} values")
 
     def _check_tag(self, event: Any, *known: str) -> None:
         if event.tag not in (None, "!", *(_TAG + name for name in known)):

@@ -106,7 +106,9 @@ class FlowInput:
 
     def _document(self, source: str) -> Document:
         if not source:
-            raise InputRejected(_INLINE, """empty: give a file, -, JSON or text; '""' is no text""")
+            raise InputRejected(
+                _INLINE, """empty: pass a file, -, JSON or text; for an empty string, pass '""'"""
+            )
         if source == "-":
             return read_stdin("input", self._limit, form=self._form, exact=self.types.exact)
         if is_file(source):
@@ -121,7 +123,7 @@ class FlowInput:
         names = self.parameters.inputs
         hint = ""
         if not looks_like_file(source) and names and self._accepts(Document(source)):
-            hint = f"for the text, give --input {names[0]}={source}"
+            hint = f"for the text, pass --input {names[0]}={source}"
         try:
             found = read_file(
                 source, "input file", self._limit, form=self._form, exact=self.types.exact
@@ -148,7 +150,9 @@ class FlowInput:
         if self._accepts(text):
             if not self._takes_anything():
                 return text
-            return replace(text, notes=(f"{shortened(source)!r} is no file, and read as text",))
+            return replace(
+                text, notes=(f"{shortened(source)!r} is not a file, so it is read as text",)
+            )
         if source[0] in _NUMBER_STARTS:
             self._refuse_number(source)
         return self._missing(source)

@@ -13,7 +13,7 @@ from holon_actors.cli.formats import Document, Format, format_of, parse_text, te
 
 __all__ = ["is_file", "looks_like_file", "read_bytes", "read_document", "read_file", "read_stdin"]
 
-_FORMAT_HINT = "; if it has another format than JSON, name it with --input-format"
+_FORMAT_HINT = "; if the format is not JSON, specify it with --input-format"
 
 
 def is_file(source: str) -> bool:
@@ -96,7 +96,7 @@ def _as_json_too(found: Document, known: Format | None) -> Document:
     """Return a JSON value, and with the one line of a JSON Lines file also the list of it."""
     if known != "jsonl":
         return found
-    note = "one line of JSON Lines is read as its value; for a list, give --input-format jsonl"
+    note = "one line of JSON Lines is read as its value; for a list, pass --input-format jsonl"
     return Document(found.value, other=Document([found.value], records=True), other_note=note)
 
 

@@ -51,7 +51,7 @@ def input_when_none_given(flow: Flow[Any, Any]) -> Any:
     needed = [p.name for p in parameters if p.default is Parameter.empty]
     if needed:
         names = ", ".join(needed)
-        raise InputRejected(f"flow {flow.meta.name!r}", f"needs input for {names}: give --input")
+        raise InputRejected(f"flow {flow.meta.name!r}", f"needs input for {names}: pass --input")
     return parameters[0].default if len(parameters) == 1 else {}
 
 

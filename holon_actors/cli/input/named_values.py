@@ -37,7 +37,7 @@ def read_values(
         return flow_input.types.fit(_named_input(flow_input, sources)), ()
     fitted, notes = flow_input.read(last)
     if len(sources) > 1:
-        notes = (*notes, f"only the last --input counts: {shortened(last)!r}")
+        notes = (*notes, f"only the last --input is used: {shortened(last)!r}")
     return fitted, notes
 
 
@@ -54,10 +54,12 @@ def _named_input(flow_input: FlowInput, sources: Sequence[str]) -> Any:
     for source in sources:
         found = _NAMED.fullmatch(source)
         if found is None:
-            raise InputRejected(f"input {shortened(source)!r}", "not NAME=VALUE like the last one")
+            raise InputRejected(
+                f"input {shortened(source)!r}", "not NAME=VALUE, but the last --input is"
+            )
         name, text = found.groups()
         if name in given:
-            raise InputRejected(f"input {name!r}", "comes twice")
+            raise InputRejected(f"input {name!r}", "specified twice")
         read = inline_document(text, f"input {name!r}", exact=flow_input.types.exact)
         given[name] = read or Document(text)
 
@@ -89,7 +91,7 @@ def _is_alone(given: Mapping[str, Any], flow_input: FlowInput) -> bool:
     unknown = [name for name in given if name not in known and not others]
     if unknown:
         reason = f"the flow takes {', '.join(sorted(known)) or 'no input'}"
-        text = "; write text with = as JSON, in double quotes"
+        text = "; to pass text that contains =, write it as a JSON string"
         raise InputRejected(f"input {unknown[0]!r}", f"no such parameter: {reason}{text}")
     return False
 

@@ -15,7 +15,7 @@ Complete = Callable[[str, str], Sequence[str]]
 def typed_lines(label: Callable[[], str], complete: Complete) -> Iterator[str]:
     """Yield lines until the end of input. Ctrl-C drops the line that is being typed."""
     _prepare_readline(complete)
-    click.echo("'help' lists the commands, 'quit' leaves", err=True)
+    click.echo("Type 'help' to list the commands, or 'quit' to exit.", err=True)
     while True:
         try:
             yield input(f"{label()}> ")

@@ -1,75 +1,218 @@
-"""The options that name a Kafka topic or a Redis stream, for `holon consume` and `holon dlq`."""
+"""The message brokers of `holon consume` and `holon dlq`.
+
+A broker is one entry of `BROKERS`: its options, its consumer and its dead-letter queue. The
+commands do not branch on the broker. Client libraries are extras, and are imported on first use.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.options.configuration import option, strongest
+from holon_actors.cli.options.params import DURATION
 
-__all__ = ["Place", "kafka_settings", "place_of", "place_options"]
+if TYPE_CHECKING:
+    from holon_actors.cli.servers.serving import Server
+    from holon_actors.integrations.consuming.letters import DeadLetters
+
+__all__ = ["BROKERS", "Broker", "Source", "consumer_options", "source_of", "source_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
+AddOption = Callable[[Any], Any]
 
 _SETTINGS_MAX = 1_000_000  # bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Place:
-    """A topic or a stream, and a group that reads it."""
+@dataclass(frozen=True, kw_only=True)
+class Broker:
+    """A kind of message broker."""
 
-    kafka: str | None
-    redis: str | None
+    title: str
+    server_option: str  # the parameter with the address of the server
+    source_option: str  # the parameter with the name of the topic or stream
+    options: tuple[AddOption, ...]  # of both commands
+    consumer_options: tuple[AddOption, ...]  # of `holon consume` only
+    own_flags: tuple[str, ...] = ()  # parameters that are an error with any other broker
+    # Takes the keyword arguments that all consumers share.
+    consumer: Callable[[Source, dict[str, Any]], AbstractAsyncContextManager[Server]]
+    # Takes the name of the dead-letter topic or stream.
+    dead_letters: Callable[[Source, str], DeadLetters]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Source:
+    """A topic or stream, and the consumer group that reads it."""
+
+    broker: Broker
+    server: str
     name: str
     group: str
+    options: Mapping[str, Any]  # includes the values of the broker's own options
 
 
-def place_options(function: F) -> F:
-    """Add `--kafka`, `--kafka-client`, `--redis`, `--topic`, `--stream` and `--group`."""
-    options: tuple[Callable[[F], F], ...] = (
-        option("--kafka", metavar="HOST:PORT", help="A broker. With --topic."),
+# --- Kafka ---
+
+
+def _kafka_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncContextManager[Server]:
+    from holon_actors.integrations.kafka import KafkaRunner  # noqa: PLC0415  # an extra
+
+    guarantee: Any = "exactly-once" if source.options["exactly_once"] else "at-least-once"
+    return KafkaRunner(**_kafka_arguments(source), guarantee=guarantee, **shared)
+
+
+def _kafka_dead_letters(source: Source, dlq: str) -> DeadLetters:
+    from holon_actors.integrations.kafka import KafkaDeadLetters  # noqa: PLC0415  # an extra
+
+    return KafkaDeadLetters(**_kafka_arguments(source), dlq=dlq)
+
+
+def _kafka_arguments(source: Source) -> dict[str, Any]:
+    return {
+        "bootstrap": source.server,
+        "topic": source.name,
+        "group": source.group,
+        "client": _kafka_settings(source.options["kafka_client"]),
+    }
+
+
+def _kafka_settings(path: str | None) -> dict[str, Any] | None:
+    """Return the settings in the file of `--kafka-client`. Raises the errors of `read_file`."""
+    if path is None:
+        return None
+
+    from holon_actors.cli.input.documents import read_file  # noqa: PLC0415  # rarely needed
+
+    settings = read_file(path, "--kafka-client", _SETTINGS_MAX).value
+    if not isinstance(settings, dict):
+        raise InputRejected(f"--kafka-client {path!r}", "expected a mapping of names to values")
+    return settings
+
+
+_KAFKA = Broker(
+    title="Kafka",
+    server_option="kafka",
+    source_option="topic",
+    options=(
+        option("--kafka", metavar="HOST:PORT", help="Kafka bootstrap server. Requires --topic."),
+        click.option("--topic", metavar="TOPIC", help="Kafka topic that the flow consumes."),
         option(
             "--kafka-client",
             metavar="FILE",
-            help="Settings of aiokafka, such as a login, as TOML, JSON or YAML.",
+            help="TOML, JSON or YAML file with aiokafka settings, such as credentials.",
         ),
-        option("--redis", metavar="URL", help="A server. With --stream."),
-        click.option("--topic", metavar="TOPIC", help="The topic whose records the flow gets."),
-        click.option("--stream", metavar="STREAM", help="The stream whose entries the flow gets."),
+    ),
+    consumer_options=(
         click.option(
-            "--group", required=True, metavar="GROUP", help="Members of a group share the work."
+            "--exactly-once",
+            is_flag=True,
+            help="Commit results and offsets in one transaction (Kafka only).",
         ),
+    ),
+    own_flags=("exactly_once",),
+    consumer=_kafka_consumer,
+    dead_letters=_kafka_dead_letters,
+)
+
+
+# --- Redis ---
+
+
+def _redis_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncContextManager[Server]:
+    from holon_actors.integrations.redis import RedisStreamConsumer  # noqa: PLC0415  # an extra
+
+    min_idle = source.options["min_idle"]
+    return RedisStreamConsumer(**_redis_arguments(source), min_idle=min_idle, **shared)
+
+
+def _redis_dead_letters(source: Source, dlq: str) -> DeadLetters:
+    from holon_actors.integrations.redis import RedisDeadLetters  # noqa: PLC0415  # an extra
+
+    return RedisDeadLetters(**_redis_arguments(source), dlq=dlq)
+
+
+def _redis_arguments(source: Source) -> dict[str, Any]:
+    return {"url": source.server, "stream": source.name, "group": source.group}
+
+
+_REDIS = Broker(
+    title="Redis",
+    server_option="redis",
+    source_option="stream",
+    options=(
+        option("--redis", metavar="URL", help="URL of the Redis server. Requires --stream."),
+        click.option("--stream", metavar="STREAM", help="Redis stream that the flow consumes."),
+    ),
+    consumer_options=(
+        click.option(
+            "--min-idle",
+            type=DURATION,
+            default="30s",
+            show_default=True,
+            metavar="DURATION",
+            help="Claim pending entries that have been idle for this long (Redis only).",
+        ),
+    ),
+    consumer=_redis_consumer,
+    dead_letters=_redis_dead_letters,
+)
+
+BROKERS = (_KAFKA, _REDIS)
+
+
+def source_options(function: F) -> F:
+    """Add `--group`, and each broker's options for its server and its topic or stream."""
+    group = click.option(
+        "--group",
+        required=True,
+        metavar="GROUP",
+        help="Consumer group. Its members share the messages.",
     )
+    return _add([*(add for broker in BROKERS for add in broker.options), group], function)
+
+
+def consumer_options(function: F) -> F:
+    """Add each broker's options for `holon consume`."""
+    return _add([add for broker in BROKERS for add in broker.consumer_options], function)
+
+
+def _add(options: list[AddOption], function: F) -> F:
     for add in reversed(options):
         function = add(function)
     return function
 
 
-def place_of(
-    kafka: str | None, redis: str | None, topic: str | None, stream: str | None, group: str
-) -> Place:
-    """Return the place that the options name. Both servers may be in the environment: `--topic` or
-    `--stream` says which one is meant. Raises `UsageError`.
+def source_of(options: Mapping[str, Any]) -> Source:
+    """Return the source that the values of `source_options` name. Raises `UsageError`.
+
+    The environment may name the servers of several brokers: the option for the topic or stream
+    selects one.
     """
-    given = strongest(click.get_current_context(), "kafka", "redis")
-    if topic is not None and stream is None and kafka is not None and given != ["redis"]:
-        return Place(kafka, None, topic, group)
-    if stream is not None and topic is None and redis is not None and given != ["kafka"]:
-        return Place(None, redis, stream, group)
-    raise click.UsageError("either --kafka and --topic, or --redis and --stream")
+    broker = _selected(options)
+    for other in BROKERS:
+        for flag in other.own_flags:
+            if other is not broker and options.get(flag):
+                raise click.UsageError(f"--{flag.replace('_', '-')} is for {other.title} only")
+
+    return Source(
+        broker=broker,
+        server=options[broker.server_option],
+        name=options[broker.source_option],
+        group=options["group"],
+        options=options,
+    )
 
 
-def kafka_settings(path: str | None) -> dict[str, Any] | None:
-    """Return the settings in the file of `--kafka-client`. Raises the errors of `read_file`."""
-    if path is None:
-        return None
-    from holon_actors.cli.input.documents import read_file  # noqa: PLC0415  # rarely needed
+def _selected(options: Mapping[str, Any]) -> Broker:
+    servers = strongest(click.get_current_context(), *(each.server_option for each in BROKERS))
+    match [each for each in BROKERS if options[each.source_option] is not None]:
+        case [broker] if broker.server_option in servers:
+            return broker
 
-    settings = read_file(path, "--kafka-client", _SETTINGS_MAX).value
-    if not isinstance(settings, dict):
-        raise InputRejected(f"--kafka-client {path!r}", "expected settings by their names")
-    return settings
+    pairs = (f"--{each.server_option} and --{each.source_option}" for each in BROKERS)
+    raise click.UsageError(f"specify either {', or '.join(pairs)}")

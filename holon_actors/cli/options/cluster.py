@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import wraps
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from holon_actors.cli.options.configuration import option
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.mesh import curve_of, heartbeat_option
 
 if TYPE_CHECKING:
     from holon_actors.cli.attach.connection import Access
@@ -23,6 +23,7 @@ __all__ = [
     "job_options",
     "naming_key_options",
     "on_option",
+    "peer_arguments",
     "peer_options",
 ]
 
@@ -32,25 +33,47 @@ F = TypeVar("F", bound=Callable[..., Any])
 def peer_options(function: F) -> F:
     """Add the name of the process, its keys, and how it notices that a peer is lost."""
     options = (
-        option("--name", metavar="NAME", help="What reports call it.  [default: by its kind]"),
-        option("--advertise", metavar="ENDPOINT", help="Where others find it, if not at --bind."),
-        option("--security", "key", metavar="KEY", help="Its secret key."),
-        option("--authorized", metavar="FOLDER", help="The public keys of those it talks to."),
         option(
-            "--insecure", is_flag=True, help="Listen and dial beyond this machine without keys."
+            "--name",
+            metavar="NAME",
+            help="Name to show in reports.  [default: derived from the role]",
         ),
         option(
-            "--heartbeat",
-            type=DURATION,
-            default="1s",
-            show_default=True,
-            metavar="DURATION",
-            help="Notice a lost peer within two of these. Longer for machines that are very busy.",
+            "--advertise",
+            metavar="ENDPOINT",
+            help="Endpoint that peers should connect to, if it differs from --bind.",
         ),
+        option(
+            "--security",
+            "key",
+            metavar="KEY",
+            help="Secret key of this process, from `holon keygen`.",
+        ),
+        option(
+            "--authorized", metavar="DIR", help="Directory with the public keys of trusted peers."
+        ),
+        option(
+            "--insecure",
+            is_flag=True,
+            help="Allow connections to and from other machines without keys.",
+        ),
+        heartbeat_option,
     )
     for add in reversed(options):
         function = add(function)
     return function
+
+
+def peer_arguments(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the values of `peer_options`, except the name, as keyword arguments for `Coordinator`
+    and `Worker`. Raises the errors of `curve_of`.
+    """
+    return {
+        "advertise": options["advertise"],
+        "security": curve_of(options["key"], options["authorized"]),
+        "insecure": options["insecure"],
+        "heartbeat": options["heartbeat"],
+    }
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,7 +93,7 @@ def on_option(function: F, *, required: bool = True) -> F:
         "where",
         required=required,
         metavar="ADDRESS",
-        help="A coordinator, or several with commas between them, of which one has to run.",
+        help="Comma-separated coordinator addresses. At least one must be reachable.",
     )(function)
 
 
@@ -79,13 +102,14 @@ def job_options(function: F) -> F:
     function = click.option(
         "--reduce",
         metavar="NAME",
-        help="Join the results of the slices: sum, max, math.fsum, operator.or_ and the like. "
-        "Without it, lists are joined in order.",
+        help="Function that combines the results of the partitions, such as sum, max, "
+        "math.fsum or operator.or_. By default, lists are concatenated in order.",
     )(function)
     return click.option(
         "--partition",
         metavar="PARAMETER",
-        help="Cut the value of this parameter into slices, for all workers.",
+        help="Split the value of this parameter into partitions and distribute them to the "
+        "workers.",
     )(function)
 
 
@@ -108,7 +132,7 @@ def elsewhere_options(function: F) -> F:
         if where is None:
             if partition or reduce or key or authorized or insecure:
                 raise click.UsageError(
-                    "--partition, --reduce and the options for keys are for --on ADDRESS"
+                    "--partition, --reduce and the security options require --on ADDRESS"
                 )
             return function(cluster=None, **others)
         from holon_actors.cli.attach.options import access_of  # noqa: PLC0415  # only with --on
@@ -122,14 +146,22 @@ def elsewhere_options(function: F) -> F:
             "--on",
             "where",
             metavar="ADDRESS",
-            help="Run on the workers of this coordinator, or at dask://HOST:PORT or ray://auto.",
+            help="Run on the workers of this coordinator, or on dask://HOST:PORT or ray://auto.",
         ),
         job_options,
-        click.option("--security", "key", metavar="KEY", help="With --on: your secret key."),
         click.option(
-            "--authorized", metavar="FOLDER", help="With --on: the public keys of coordinators."
+            "--security", "key", metavar="KEY", help="Secret key to connect with. Requires --on."
         ),
-        click.option("--insecure", is_flag=True, help="With --on: another machine, without keys."),
+        click.option(
+            "--authorized",
+            metavar="DIR",
+            help="Directory with the public keys of the coordinators. Requires --on.",
+        ),
+        click.option(
+            "--insecure",
+            is_flag=True,
+            help="Allow --on to connect to another machine without keys.",
+        ),
     )
     for add in reversed(options):
         command = add(command)
@@ -162,7 +194,7 @@ def naming_key_options() -> Iterator[None]:
     try:
         yield
     except EndpointRefused as error:
-        if not error.reason.startswith("beyond"):
+        if "insecure" not in error.reason:
             raise  # a port that needs a privilege
-        text = f"{error.endpoint}: beyond this machine only with --security and --authorized"
-        raise click.UsageError(f"{text}, or with --insecure") from error
+        text = "an endpoint other than loopback requires --security and --authorized, or --insecure"
+        raise click.UsageError(f"{error.endpoint}: {text}") from error

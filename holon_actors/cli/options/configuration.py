@@ -74,7 +74,7 @@ class _Option(click.Option):
             # An empty secret must not open a server to everybody.
             return "" if is_empty and "--tokens" in self.opts else value
         if value is not None:
-            raise click.UsageError(f"either {self.envvar} or {variable}", ctx)
+            raise click.UsageError(f"set either {self.envvar} or {variable}, not both", ctx)
         from holon_actors.cli.formats import text_of  # noqa: PLC0415  # rarely needed
         from holon_actors.cli.input.documents import read_bytes  # noqa: PLC0415  # rarely needed
 
@@ -89,7 +89,7 @@ def config_option(function: F) -> F:
         expose_value=False,
         callback=_read_config,
         metavar="FILE",
-        help="Take options from this TOML file: a table for each command.",
+        help="Read options from this TOML file, which has one table per command.",
     )(function)
 
 
@@ -117,16 +117,18 @@ def _read_config(ctx: click.Context, _parameter: click.Parameter, path: str | No
     tables = document.value
     for name, table in tables.items():
         if name not in COMMANDS:
-            raise InputRejected(where, f"{name!r} is no command, and each table belongs to one")
+            raise InputRejected(
+                where, f"{name!r} is not a command; name each table after a command"
+            )
         if not isinstance(table, dict):
-            raise InputRejected(where, f"{name!r} is no table: write [{name}]")
+            raise InputRejected(where, f"{name!r} is not a table: write [{name}]")
     command = ctx.info_name or ""
     known = {_key_of(parameter): parameter for parameter in ctx.command.params}
     values = {}
     for key, value in tables.get(command, {}).items():
         parameter = known.get(key.replace("_", "-"))
         if parameter is None or key == "config":
-            raise InputRejected(where, f"[{command}] has {key!r}, which is no option of it")
+            raise InputRejected(where, f"[{command}] has an unknown option {key!r}")
         if isinstance(value, dict):
             raise InputRejected(where, f"[{command}] has a table for {key!r}, which takes a value")
         if isinstance(value, list) and not parameter.multiple:

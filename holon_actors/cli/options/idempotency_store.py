@@ -30,8 +30,8 @@ def store_option(function: F) -> F:
         "store_members",
         metavar="URL|NAME=ADDRESS,...",
         callback=lambda _ctx, _parameter, value: _members_of(value),
-        help="Keep the answers of calls with an idempotency key in this Redis or Raft group, so "
-        "that they survive the server.  [default: in memory]",
+        help="Store the results of calls with an idempotency key in this Redis server or Raft "
+        "group, so that they survive a restart.  [default: in memory]",
     )(function)
 
 
@@ -45,7 +45,7 @@ def _members_of(text: str | None) -> dict[str, str] | str | None:
     for each in text.split(","):
         name, is_pair, address = each.strip().partition("=")
         if not (name and is_pair and "://" in address):
-            raise click.BadParameter(f"{each!r} is no NAME=ADDRESS, such as a=tcp://10.0.0.1:7501")
+            raise click.BadParameter(f"{each!r} is not NAME=ADDRESS, such as a=tcp://10.0.0.1:7501")
         members[name] = address
     return members
 

@@ -16,37 +16,57 @@ if TYPE_CHECKING:
 
     from holon_actors.mesh import Discovery
 
-__all__ = ["curve_of", "discovery_of", "node_options"]
+__all__ = ["curve_of", "discovery_of", "heartbeat_option", "node_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+def heartbeat_option(function: F) -> F:
+    """Add `--heartbeat`. Passed on in seconds."""
+    return option(
+        "--heartbeat",
+        type=DURATION,
+        default="1s",
+        show_default=True,
+        metavar="DURATION",
+        help="Heartbeat interval. A lost peer is detected within two intervals. Increase it on "
+        "heavily loaded machines.",
+    )(function)
 
 
 def node_options(function: F) -> F:
     """Add where a node listens, with which keys, and how it finds others, and how much it does."""
     options = (
-        option("--name", metavar="NAME", help="The service.  [default: the file's name]"),
-        option("--instance", metavar="NAME", help="This replica.  [default: host and port]"),
-        option("--bind", metavar="ENDPOINT", help="Listen here instead of at loopback."),
+        option("--name", metavar="NAME", help="Name of the service.  [default: the file name]"),
         option(
-            "--advertise", metavar="ENDPOINT", help="Where others find the node, if not at --bind."
+            "--instance", metavar="NAME", help="Name of this replica.  [default: host and port]"
         ),
-        option("--security", "key", metavar="KEY", help="The secret key of the node."),
-        option("--authorized", metavar="FOLDER", help="The public keys of those who may call."),
-        option("--insecure", is_flag=True, help="Listen beyond this machine without keys."),
         option(
-            "--heartbeat",
-            type=DURATION,
-            default="1s",
-            show_default=True,
-            metavar="DURATION",
-            help="Notice a lost peer within two of these. Longer for machines that are very busy.",
+            "--bind", metavar="ENDPOINT", help="Endpoint to listen on, instead of a loopback port."
         ),
+        option(
+            "--advertise",
+            metavar="ENDPOINT",
+            help="Endpoint that other nodes should connect to, if it differs from --bind.",
+        ),
+        option(
+            "--security", "key", metavar="KEY", help="Secret key of the node, from `holon keygen`."
+        ),
+        option(
+            "--authorized",
+            metavar="DIR",
+            help="Directory with the public keys of authorized callers.",
+        ),
+        option(
+            "--insecure", is_flag=True, help="Allow connections from other machines without keys."
+        ),
+        heartbeat_option,
         option(
             "--discovery",
             metavar="WHERE",
-            help="How to find other nodes: their addresses with commas between them, dns:NAME, "
-            "zeroconf, etcd:URL or consul:URL. A URL with a password belongs into the environment, "
-            "or into the file that HOLON_DISCOVERY_FILE names.",
+            help="Service discovery: comma-separated node addresses, dns:NAME, zeroconf, etcd:URL "
+            "or consul:URL. Put a URL with a password in the environment, or in the file "
+            "named by HOLON_DISCOVERY_FILE.",
         ),
         option(
             "--max-concurrency",
@@ -54,13 +74,14 @@ def node_options(function: F) -> F:
             default=200,
             show_default=True,
             metavar="N",
-            help="Run at most N calls at once; as many may wait.",
+            help="Maximum number of concurrent calls. Up to N more are queued.",
         ),
         option(
             "--drain-delay",
             type=DURATION,
             metavar="DURATION",
-            help="Go on taking calls for so long after SIGTERM, for callers whose news is old.",
+            help="Keep accepting calls for this long after SIGTERM, so that callers and load "
+            "balancers have time to notice.",
         ),
         store_option,
     )
@@ -72,7 +93,7 @@ def node_options(function: F) -> F:
 def curve_of(key: str | None, authorized: str | None) -> Curve | None:
     """Return the keys of a node. Raises `UsageError` if only one of the two options is given."""
     if (key is None) != (authorized is None):
-        raise click.UsageError("--security and --authorized belong together")
+        raise click.UsageError("--security and --authorized must be used together")
     if key is None or authorized is None:
         return None
     from holon_transports import Curve  # noqa: PLC0415  # not for --help

@@ -71,7 +71,7 @@ class DurationType(FloatType):
             self.fail(str(error), param, ctx)
 
         if seconds <= 0:
-            self.fail(f"{value!r} is not longer than zero", param, ctx)
+            self.fail(f"{value!r} must be greater than zero", param, ctx)
         return seconds
 
 
@@ -88,7 +88,7 @@ class HostPortType(PairType):
         host, colon, port = str(value).rpartition(":")
         host = host.removeprefix("[").removesuffix("]") if colon else "127.0.0.1"
         if not host or not (port.isascii() and port.isdigit() and int(port) < 65_536):
-            self.fail(f"{value!r} is no port from 0 to 65535, and no HOST:PORT", param, ctx)
+            self.fail(f"{value!r} is not a port from 0 to 65535 or HOST:PORT", param, ctx)
         return host, int(port)
 
 
@@ -126,7 +126,7 @@ def json_option(function: F) -> F:
         is_flag=True,
         is_eager=True,
         callback=_note_json,
-        help="Output for machines: JSON on stdout, errors as JSON on stderr.",
+        help="Print JSON to stdout, and errors as JSON to stderr.",
     )(function)
 
 
@@ -136,12 +136,12 @@ def timeout_option(function: F) -> F:
         "--timeout",
         type=DURATION,
         metavar="DURATION",
-        help='Give up after this long ("5s", "250ms") and leave with 124. Loading a file counts by '
-        "itself.",
+        help='Exit with 124 after this long (such as "5s" or "250ms"). Loading a flow file is '
+        "timed separately.",
     )(function)
 
 
-def input_option(text: str = "The input, as for `holon run`.") -> Callable[[F], F]:
+def input_option(text: str = "Input for the flow, as for `holon run`.") -> Callable[[F], F]:
     """Add `--input`, which may be given several times. Passed on as `sources`."""
     return click.option("--input", "sources", metavar="VALUE", multiple=True, help=text)
 
@@ -151,7 +151,7 @@ def input_format_option(function: F) -> F:
     return click.option(
         "--input-format",
         type=click.Choice(FORMATS),
-        help="The format of the input.  [default: by the file's ending, else json]",
+        help="Format of the input.  [default: from the file extension, otherwise json]",
     )(function)
 
 
@@ -163,7 +163,7 @@ def max_input_option(what: str, default: str = "64MB") -> Callable[[F], F]:
         default=default,
         show_default=True,
         metavar="SIZE",
-        help=f"Refuse a larger {what}.",
+        help=f"Maximum size of the {what}.",
     )
 
 
@@ -178,25 +178,25 @@ def plan_options(function: F) -> F:
         click.option(
             "--isolation",
             type=click.Choice(ISOLATIONS),
-            help="Where the flow runs.  [default: as the flow says]",
+            help="Where to run the flow.  [default: the flow's own setting]",
         ),
         click.option(
             "--max-concurrency",
             type=click.IntRange(min=1),
             metavar="N",
-            help="Run at most N executions at once.",
+            help="Maximum number of concurrent executions.",
         ),
         click.option(
             "--memory",
             type=SIZE,
             metavar="SIZE",
-            help='The memory limit ("512MB", "1GiB"), enforced with --isolation process.',
+            help='Memory limit (such as "512MB" or "1GiB"). Enforced with --isolation process.',
         ),
         click.option(
             "--cpu",
             type=click.FloatRange(min=0, max=1, min_open=True),
             metavar="SHARE",
-            help="Start nothing new while the processors are busier than this (0.8).",
+            help="Start no new executions while CPU usage is above this fraction (such as 0.8).",
         ),
         click.option(
             "--retries",
@@ -204,7 +204,7 @@ def plan_options(function: F) -> F:
             default=0,
             show_default=True,
             metavar="N",
-            help="Run a failed flow again, up to N times.",
+            help="Retry a failed flow up to N times.",
         ),
     )
     for option in reversed(options):

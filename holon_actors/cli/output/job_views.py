@@ -51,9 +51,9 @@ def details_text(details: JobDetails) -> str:
 def trace_text(trace: JobTrace) -> str:
     """Return where the time of a job went, with its workers, the slowest first."""
     lines = [
-        ("queueing", f"{trace.queued_s:.3f}s until a worker had the first task"),
-        ("running", f"{trace.running_s:.3f}s at all workers together"),
-        ("transfer", f"{trace.transfer_s:.3f}s on the way to them and back"),
+        ("queueing", f"{trace.queued_s:.3f}s until the first task reached a worker"),
+        ("running", f"{trace.running_s:.3f}s in total on all workers"),
+        ("transfer", f"{trace.transfer_s:.3f}s in transit to and from the workers"),
         ("retries", f"{trace.retries} tasks that another worker had to take over"),
     ]
     rows = [
@@ -61,7 +61,7 @@ def trace_text(trace: JobTrace) -> str:
             "worker": share.worker,
             "tasks": share.tasks,
             "running s": round(share.running_s, 3),
-            "ms a task": round(1_000 * share.running_s / max(1, share.tasks), 3),
+            "ms per task": round(1_000 * share.running_s / max(1, share.tasks), 3),
         }
         for share in trace.workers
     ]

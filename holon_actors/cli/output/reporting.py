@@ -107,7 +107,7 @@ def _shorten(message: str) -> str:
     line = printable(message)
     if len(line) <= MESSAGE_LIMIT:
         return line
-    return f"{line[:MESSAGE_LIMIT]}... (cut; --debug shows all)"
+    return f"{line[:MESSAGE_LIMIT]}... (truncated; --debug shows the full message)"
 
 
 def _as_json(error: BaseException, message: str, code: int) -> str:

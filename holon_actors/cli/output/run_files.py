@@ -26,7 +26,7 @@ def run_files_options(function: F) -> F:
     report = click.option(
         "--report",
         metavar="FILE",
-        help="Write what the run did, with times and plots, to FILE.html, FILE.json or FILE.txt.",
+        help="Write a run report with timings and plots to FILE (.html, .json or .txt).",
     )
     trace_file = click.option(
         "--trace-file",
@@ -46,7 +46,7 @@ class RunFiles:
     def check(self) -> None:
         """Check the names before the work starts. Raises UsageError and `OutputRejected`."""
         if self.report is not None and Path(self.report).suffix not in FORMATS:
-            raise click.UsageError("--report: a name that ends in .html, .json or .txt")
+            raise click.UsageError("--report: the file name must end in .html, .json or .txt")
         check_writable(self.report, "--report")
         check_writable(self.trace, "--trace-file")
 

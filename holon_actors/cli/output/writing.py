@@ -94,9 +94,9 @@ def check_writable(output: str | None, option: str = "--output") -> None:
     if path.is_dir():
         raise OutputRejected(option, output, "is a directory")
     if not path.parent.is_dir():
-        raise OutputRejected(option, output, "its folder does not exist")
+        raise OutputRejected(option, output, "its directory does not exist")
     if not os.access(path.parent, os.W_OK):
-        raise OutputRejected(option, output, "its folder is not writable")
+        raise OutputRejected(option, output, "its directory is not writable")
 
 
 def write_file(output: str, text: str, option: str = "--output") -> None:

@@ -1,1 +1,1 @@
-"""What the commands that run a server share: start-up, shutdown and reloading."""
+"""What the commands that run a server share: startup, graceful shutdown and reloading."""

@@ -70,7 +70,7 @@ class LocalCluster:
     def __init__(self, name: str) -> None:
         """Raises `ClusterNotFound` for a name that is none, and `RuntimeFolderRefused`."""
         if not _NAME.fullmatch(name):
-            raise ClusterNotFound(f"{name!r} is no name for a cluster: use letters and digits")
+            raise ClusterNotFound(f"{name!r} is not a valid cluster name: use letters and digits")
         self.name = name
         self.folder = runtime_folder(create=True) / "clusters" / name
         self.address = ""
@@ -81,7 +81,7 @@ class LocalCluster:
         """Return the cluster that was started under a name. Raises `ClusterNotFound`."""
         cluster = cls(name)
         if not cluster._read():
-            raise ClusterNotFound(f"no cluster {name!r} was started here: see holon cluster up")
+            raise ClusterNotFound(f"no cluster {name!r} on this machine: see holon cluster up")
         return cluster
 
     def _read(self) -> bool:
@@ -108,8 +108,8 @@ class LocalCluster:
         `ClusterNotStarted`.
         """
         if self._read() and any(member.lives for member in self.members):
-            text = f"cluster {self.name!r} runs already, at {self.address}: see holon cluster down"
-            raise ClusterNotStarted(text)
+            text = f"cluster {self.name!r} is already running at {self.address}"
+            raise ClusterNotStarted(f"{text}: stop it with holon cluster down")
         shutil.rmtree(self.folder, ignore_errors=True)
         self.folder.mkdir(mode=0o700, parents=True)
         self.members = []
@@ -158,15 +158,15 @@ class LocalCluster:
                 said: dict[str, Any] = json.loads(line)
                 return said
             if not lived:
-                raise ClusterNotStarted(f"{member.name} has not started: {self._why(member)}")
+                raise ClusterNotStarted(f"{member.name} failed to start: {self._why(member)}")
             if time.monotonic() > until:
-                raise ClusterNotStarted(f"{member.name} has not started in time")
+                raise ClusterNotStarted(f"{member.name} did not start before the timeout")
             time.sleep(_POLL_S)
 
     def _why(self, member: Member) -> str:
         """Return the error that a process has ended with."""
         lines = (self.folder / f"{member.name}.log").read_text(errors="replace").splitlines()
-        last = lines[-1] if lines else "it has printed nothing"
+        last = lines[-1] if lines else "the process printed nothing"
         try:
             return str(json.loads(last)["error"]["message"])
         except (ValueError, TypeError, KeyError):

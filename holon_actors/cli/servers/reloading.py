@@ -49,7 +49,7 @@ async def _serve_again(target: str) -> None:
             changed = sorted({path.name for path, *_ in times ^ seen})
             seen = times
             if changed and await _can_load(target):
-                click.echo(f"{', '.join(changed)} changed: starting anew", err=True)
+                click.echo(f"{', '.join(changed)} changed: restarting", err=True)
                 await _end(child)
                 child = await _started(*arguments)
     finally:

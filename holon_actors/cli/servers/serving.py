@@ -10,7 +10,7 @@ import asyncio
 import json
 import logging
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
@@ -26,10 +26,17 @@ from holon_actors.serving.health import HealthServer
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
 
-__all__ = ["SERVING", "ServingOptions", "serve", "serving_options"]
+__all__ = [
+    "SERVING",
+    "Announcement",
+    "Server",
+    "ServingOptions",
+    "announce",
+    "serve",
+    "serving_options",
+]
 
 F = TypeVar("F", bound=Callable[..., Any])
-Announce = Callable[[Any, str | None], None]
 LAST_GRACE_S = 1.0
 LEVELS = ("debug", "info", "warning", "error")
 
@@ -46,9 +53,23 @@ class ServingOptions:
     drain_timeout: float = 30.0
     traces: str | None = None  # the URL of a collector
     trace_sample: float = 0.01
+    as_json: bool = False
+
+    @classmethod
+    def of(cls, options: Mapping[str, Any]) -> ServingOptions:
+        """Pick the values out of all options of a command."""
+        return cls(**{name: options[name] for name in SERVING})
 
 
 SERVING = tuple(field.name for field in fields(ServingOptions))
+
+
+@dataclass(frozen=True)
+class Announcement:
+    """What a server prints once it has started: `text`, or `fields` with `--json`."""
+
+    text: str
+    fields: dict[str, Any]
 
 
 class Server(Protocol):
@@ -76,12 +97,22 @@ def serving_options(function: F) -> F:
             "--health",
             type=HOST_PORT,
             metavar="[HOST:]PORT",
-            help="Answer /healthz, /readyz and /metrics here: at a port of loopback, or for probes "
-            "from elsewhere at 0.0.0.0:PORT. No keys are needed to read them.",
+            help="Serve /healthz, /readyz and /metrics on this port, without authentication. HOST "
+            "defaults to loopback; use 0.0.0.0:PORT for probes from other machines.",
         ),
-        option("--log-level", type=click.Choice(LEVELS), default="warning", show_default=True),
         option(
-            "--log-format", type=click.Choice(("text", "json")), default="text", show_default=True
+            "--log-level",
+            type=click.Choice(LEVELS),
+            default="warning",
+            show_default=True,
+            help="Minimum level of the messages logged to stderr.",
+        ),
+        option(
+            "--log-format",
+            type=click.Choice(("text", "json")),
+            default="text",
+            show_default=True,
+            help="Format of the log messages.",
         ),
         option(
             "--drain-timeout",
@@ -89,7 +120,7 @@ def serving_options(function: F) -> F:
             default="30s",
             show_default=True,
             metavar="DURATION",
-            help="How long calls may go on after SIGTERM.",
+            help="Time that work in flight gets to finish after SIGTERM.",
         ),
         option(
             "--traces",
@@ -102,7 +133,7 @@ def serving_options(function: F) -> F:
             default=0.01,
             show_default=True,
             metavar="SHARE",
-            help="The share of traces that are recorded, from 0 to 1.",
+            help="Fraction of traces to record, from 0 to 1.",
         ),
         config_option,
         json_option,
@@ -116,13 +147,13 @@ def serving_options(function: F) -> F:
 def serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    announce: Announce,
+    describe: Callable[[Any], Announcement],
 ) -> None:
-    """Run a server until a signal comes, and exit with the right code. `announce(server, health)`
-    prints that the server has started. `health` is the URL of the health pages, or None.
+    """Run a server until a signal comes, and exit with the right code. `describe(server)`
+    returns what to print once the server has started.
     """
     with _logging(options):
-        abandoned = run_interruptible(_serve(make, options, announce), "draining")
+        abandoned = run_interruptible(_serve(make, options, describe), "draining")
     if abandoned:
         click.get_current_context().exit(ExitCode.FAILED)
 
@@ -130,14 +161,14 @@ def serve(
 async def _serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    announce: Announce,
+    describe: Callable[[Any], Announcement],
 ) -> int:
     async with (
         make() as server,
         _traces(server, options),
         _health(server, options.health) as health,
     ):
-        announce(server, health)
+        announce(describe(server), health, as_json=options.as_json)
         try:
             await server.serve_forever()
         except asyncio.CancelledError:
@@ -146,9 +177,20 @@ async def _serve(
             task.uncancel()  # the signal asks for a drain
         abandoned = await server.drain(options.drain_timeout)
         if abandoned:
-            _logger.warning("calls that had to be cancelled: %d", abandoned)
+            _logger.warning("calls cancelled at the drain timeout: %d", abandoned)
     await _end_tasks()
     return abandoned
+
+
+def announce(started: Announcement, health: str | None, *, as_json: bool) -> None:
+    """Print that a server has started. `health` is the URL of its health endpoints, or None."""
+    if as_json:
+        click.echo(json.dumps(started.fields | ({} if health is None else {"health": health})))
+        return
+
+    click.echo(started.text)
+    if health is not None:
+        click.echo(f"health checks and metrics at {health}")
 
 
 async def _end_tasks() -> None:
@@ -159,7 +201,7 @@ async def _end_tasks() -> None:
     for task in left:
         task.cancel()
     if left and (await asyncio.wait(left, timeout=LAST_GRACE_S))[1]:
-        _logger.error("a flow ignores that it was cancelled, and is ended with the process")
+        _logger.error("a flow is ignoring its cancellation; killing the process")
         kill_and_exit(ExitCode.FAILED)
 
 
