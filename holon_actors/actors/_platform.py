@@ -117,7 +117,7 @@ class RealPlatform:
         if kind is not None:
             return kind
         if dispatcher != "process":
-            raise ConfigError(f'dispatcher={dispatcher!r}: "loop", "thread" or "process"')
+            raise ConfigError(f'dispatcher={dispatcher!r}: must be "loop", "thread" or "process"')
         # Imported here, as most systems have no actors in processes.
         from holon_actors.actors.process.cell import ProcessCell  # noqa: PLC0415
 

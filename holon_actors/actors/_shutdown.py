@@ -30,10 +30,9 @@ _ACKNOWLEDGE_S = 1.0
 @wire_named("holon_actors.actors._shutdown.ShutdownReport")
 @dataclass(frozen=True, slots=True)
 class ShutdownReport:
-    """The paths of the actors that a shutdown has stopped in time, and of the abandoned ones.
+    """The paths of the actors that stopped in time during a shutdown, and of those abandoned.
 
-    An abandoned actor was killed at the time limit. An actor on a thread may still be running
-    there.
+    An abandoned actor was killed at the timeout. An actor on a thread may still be running there.
     """
 
     stopped: tuple[str, ...]

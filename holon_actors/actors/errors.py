@@ -46,7 +46,7 @@ def _short_text(error: BaseException) -> str:
     try:
         line = str(error).partition("\n")[0]
     except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
-        line = f"(its text cannot be had: {type(broken).__name__})"
+        line = f"(str() of the error raised {type(broken).__name__})"
     text = f"{type(error).__name__}: {line}" if line else type(error).__name__
     return text if len(text) <= _SHORT else f"{text[:_SHORT]}..."
 
@@ -58,17 +58,17 @@ class ActorError(HolonError):
 
 @wire_named("holon_actors.actors.errors.ActorStopped")
 class ActorStopped(ActorError, RuntimeError):
-    """The actor has ended, and the message will not be answered.
+    """The actor has terminated, so the message gets no reply.
 
-    `address` is that of the actor. `reason` says how it ended: "stopped", "failed", "killed" or
-    "shutdown". If it has failed, for example at its start, `__cause__` is its last error.
+    `address` is the actor's address. `reason` is how it terminated: "stopped", "failed", "killed"
+    or "shutdown". If it has failed, for example at its start, `__cause__` is its last error.
     """
 
     def __init__(
         self, address: object, reason: str = "stopped", error: BaseException | None = None
     ) -> None:
         why = "" if error is None else f": {_short_text(error)}"
-        super().__init__(f"{address} has ended ({reason}){why}")
+        super().__init__(f"{address} has terminated ({reason}){why}")
         self.address = address
         self.reason = reason
         if error is not None:
@@ -77,7 +77,7 @@ class ActorStopped(ActorError, RuntimeError):
 
 @wire_named("holon_actors.actors.errors.ActorNotFound")
 class ActorNotFound(ActorStopped):
-    """There is no living actor at this address."""
+    """There is no live actor at this address."""
 
     def __init__(self, address: object) -> None:
         ActorError.__init__(self, f"no actor at {address}")
@@ -87,7 +87,7 @@ class ActorNotFound(ActorStopped):
 
 @wire_named("holon_actors.actors.errors.MailboxFull")
 class MailboxFull(ActorError):
-    """A bounded mailbox had no room for the message. Wait and retry, or use `send`."""
+    """A bounded mailbox was full. Wait and retry, or use `send`."""
 
     def __init__(self, address: object, capacity: int, what: str = "mailbox") -> None:
         super().__init__(f"the {what} of {address} is full ({capacity} messages)")
@@ -97,17 +97,17 @@ class MailboxFull(ActorError):
 
 @wire_named("holon_actors.actors.errors.AskTimeout")
 class AskTimeout(ActorError, TimeoutError):
-    """No answer came in time. The message may still be handled, so retry only idempotent messages.
+    """No reply arrived before the timeout. The message may still be handled, so retry only
+    idempotent messages.
 
-    `doing` says what the actor was busy with at the time limit, to begin the search for a stuck
-    actor.
+    `doing` describes what the actor was doing at the timeout, which helps you find a stuck actor.
     """
 
     def __init__(
         self, address: object, message_type: str, timeout_s: float, depth: int, doing: str
     ) -> None:
         super().__init__(
-            f"{address} did not answer {message_type} within {timeout_s:g} s "
+            f"{address} did not reply to {message_type} within {timeout_s:g} s "
             f"({doing}, {depth} unread)"
         )
         self.address = address
@@ -119,14 +119,15 @@ class AskTimeout(ActorError, TimeoutError):
 
 @wire_named("holon_actors.actors.errors.NodeUnreachable")
 class NodeUnreachable(ActorError, ConnectionError):
-    """The node of the actor cannot be reached, or was lost before an answer came. The message may
-    have been handled, so retry only idempotent messages.
+    """The actor's node is unreachable, or was lost before the reply arrived. The message may have
+    been handled, so retry only idempotent messages.
 
-    `reason` says what is known: no answer, silence, refused keys, another system at the endpoint.
+    `reason` gives the cause: no response, missed heartbeats, rejected keys, or another system at
+    the endpoint.
     """
 
     def __init__(self, address: object, reason: str) -> None:
-        super().__init__(f"the node of {address} cannot be reached: {reason}")
+        super().__init__(f"the node of {address} is unreachable: {reason}")
         self.address = address
         self.reason = reason
 
@@ -160,14 +161,12 @@ class SpawnRefused(ActorError, PermissionError):
 
 @wire_named("holon_actors.actors.errors.AskDeadlock")
 class AskDeadlock(ActorError, RuntimeError):
-    """An actor asked itself while it was handling a message, and would have waited for ever. Use
+    """An actor asked itself while it was handling a message, and would have deadlocked. Use
     `tell`.
     """
 
     def __init__(self, address: object, message_type: str) -> None:
-        super().__init__(
-            f"{address} asked itself {message_type}: it would wait for itself; use tell"
-        )
+        super().__init__(f"{address} asked itself {message_type}, which would deadlock; use tell")
         self.address = address
         self.message_type = message_type
 
@@ -176,7 +175,7 @@ class AskDeadlock(ActorError, RuntimeError):
 class MessageUnhandled(ActorError, TypeError):
     """The actor does not handle messages of this class.
 
-    `address` is that of the actor. `message_type` is the name of the class.
+    `address` is the actor's address. `message_type` is the name of the class.
     """
 
     def __init__(self, address: object, message_type: str, advice: str = "") -> None:
@@ -187,7 +186,7 @@ class MessageUnhandled(ActorError, TypeError):
 
 @wire_named("holon_actors.actors.errors.AlreadyReplied")
 class AlreadyReplied(ActorError, RuntimeError):
-    """The message has been answered already. The first answer counts."""
+    """The message already has a reply. The first reply counts."""
 
     def __init__(self, address: object, message_type: str) -> None:
         super().__init__(f"{address} has already replied to {message_type}")
@@ -200,15 +199,15 @@ class HandlerCancelled(ActorError):
     """A handler raised a CancelledError, although its actor was not cancelled."""
 
     def __init__(self, address: object, message_type: str) -> None:
-        super().__init__(f"a cancellation ended the handler of {message_type} in {address}")
+        super().__init__(f"the handler of {message_type} in {address} was cancelled")
         self.address = address
         self.message_type = message_type
 
 
 @wire_named("holon_actors.actors.errors.HandlerExited")
 class HandlerExited(ActorError):
-    """A handler raised SystemExit or KeyboardInterrupt. Asker and supervisor get this error
-    instead.
+    """A handler raised SystemExit or KeyboardInterrupt. The caller and the supervisor get this
+    error instead.
     """
 
     def __init__(self, address: object, message_type: str, error: BaseException) -> None:
@@ -222,23 +221,23 @@ class NotInHandler(ActorError, RuntimeError):
     """`reply`, `defer_reply` or `stash` was called while no message was being handled."""
 
     def __init__(self, address: object, verb: str) -> None:
-        super().__init__(f"{verb} in {address} needs a message that is being handled")
+        super().__init__(f"{verb} in {address} can only be called while a message is being handled")
         self.address = address
         self.verb = verb
 
 
 @wire_named("holon_actors.actors.errors.NameTaken")
 class NameTaken(ActorError, ValueError):
-    """A living sibling has this name. Choose another name, or stop that actor first."""
+    """A live sibling has this name. Choose another name, or stop that actor first."""
 
     def __init__(self, path: str) -> None:
-        super().__init__(f"an actor lives at {path} already")
+        super().__init__(f"an actor already exists at {path}")
         self.path = path
 
 
 @wire_named("holon_actors.actors.errors.InvalidAddress")
 class InvalidAddress(ActorError, ValueError):
-    """The text is no valid name, or no address of the form
+    """The string is not a valid name, or not an address of the form
     `holon://system[@endpoint]/path[#uid]`.
     """
 
@@ -253,7 +252,7 @@ class ActorLimitReached(ActorError, RuntimeError):
     """The system has `max_actors` actors. Raise the limit, or find the code that spawns so many."""
 
     def __init__(self, path: str, limit: int) -> None:
-        super().__init__(f"{path} may not spawn: the system has its limit of {limit} actors")
+        super().__init__(f"{path} cannot spawn: the system has reached max_actors, {limit} actors")
         self.path = path
         self.limit = limit
 
@@ -280,13 +279,13 @@ class RestartsExhausted(ActorError):
 class SystemNotRunning(ActorError, RuntimeError):
     """The actor system has no running event loop, or a reference was unpickled where no actor
     system is active. Also raised by systems and engines in a process that was forked after they
-    were started: make one in each process.
+    were started: create one in each process.
     """
 
     @classmethod
     def after_fork(cls, name: str, made_in: int) -> Self:
         """Return the error for a system or engine of process `made_in` that is used in a fork."""
         return cls(
-            f"{name} was made in process {made_in}, and this is process {os.getpid()}, forked from "
-            "it: a fork has no copy of the threads; make one in each worker"
+            f"{name} was created in process {made_in}, and this is process {os.getpid()}, forked "
+            "from it: a fork has no copy of the threads; create one in each worker"
         )

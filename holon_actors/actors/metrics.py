@@ -1,6 +1,6 @@
 """The metrics of an actor system: its actors, their mailboxes and handlers, and its links.
 
-What runs on the system, such as an engine, adds its own: see `ActorSystem.add_metrics`.
+A component that runs on the system, such as an engine, adds its own: see `ActorSystem.add_metrics`.
 """
 
 from __future__ import annotations
@@ -21,20 +21,22 @@ if TYPE_CHECKING:
 
 __all__ = ["METRICS", "read_system"]
 
-ACTORS = Metric("holon_actors", "gauge", "Living actors, by class.", ("actor",))
-SPAWNED = Metric("holon_actors_spawned_total", "counter", "Actors that were ever spawned.")
+ACTORS = Metric("holon_actors", "gauge", "Live actors, by class.", ("actor",))
+SPAWNED = Metric(
+    "holon_actors_spawned_total", "counter", "Actors spawned since the system started."
+)
 UNREAD = Metric("holon_unread_messages", "gauge", "Messages in mailboxes.", ("actor",))
 OLDEST = Metric(
     "holon_oldest_unread_seconds",
     "gauge",
-    "The time for which the oldest unread message has waited.",
+    "Age of the oldest unread message.",
     ("actor",),
     largest=True,
 )
 HANDLERS = Metric(
     "holon_handler_seconds",
     "histogram",
-    "The time that handlers take for a message, waits included. Measured from the first look on.",
+    "Handler duration per message, including awaits. Measured from the first scrape.",
     ("actor",),
 )
 FAILURES = Metric("holon_actor_failures_total", "counter", "Errors raised by handlers and hooks.")
@@ -42,10 +44,15 @@ RESTARTS = Metric(
     "holon_actor_restarts_total", "counter", "Restarts by supervisors, by class.", ("actor",)
 )
 DEAD_LETTERS = Metric(
-    "holon_dead_letters_total", "counter", "Messages that no actor has handled.", ("reason",)
+    "holon_dead_letters_total",
+    "counter",
+    "Dead letters: messages that no actor has handled.",
+    ("reason",),
 )
 LATE_ANSWERS = Metric(
-    "holon_late_answers_total", "counter", "Answers that came after their ask had ended."
+    "holon_late_answers_total",
+    "counter",
+    "Replies that arrived after their ask had timed out or been cancelled.",
 )
 LINK_UP = Metric("holon_link_up", "gauge", "1 if the link to a node is up, else 0.", ("peer",))
 LINK_WAITING = Metric(
@@ -55,19 +62,22 @@ LINK_WAITING = Metric(
     ("peer",),
 )
 LINK_PACKETS = Metric(
-    "holon_link_packets_total", "counter", "Packets sent to a node since the link is up.", ("peer",)
+    "holon_link_packets_total",
+    "counter",
+    "Packets sent to a node since the link came up.",
+    ("peer",),
 )
 LINK_ROUND_TRIP = Metric(
     "holon_link_round_trip_seconds",
     "gauge",
-    "The time from a packet to its acknowledgement.",
+    "Round-trip time from a packet to its acknowledgement.",
     ("peer",),
     largest=True,
 )
 LINK_SILENT = Metric(
     "holon_link_silent_seconds",
     "gauge",
-    "The time since anything came from a node.",
+    "Time since the last packet from a node.",
     ("peer",),
     largest=True,
 )
@@ -81,10 +91,10 @@ METRICS = (
 
 
 def read_system(system: ActorSystem) -> Readings:
-    """Return the metrics of a system and of all that runs on it. Any thread may call this.
+    """Return the metrics of a system and of its components. Any thread may call this.
 
-    The first call begins to measure the times of handlers. A system that has ended, or was never
-    used, has no metrics.
+    The first call starts timing handlers. A system that has shut down, or was never used, has no
+    metrics.
     """
     readings = Readings()
     if system._loop is not None and not system._loop.is_closed():

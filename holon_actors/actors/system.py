@@ -62,8 +62,8 @@ class _Guardian(Actor):
 class ActorSystem(SystemBase):
     """A tree of actors on one event loop.
 
-    Use it as `async with ActorSystem("bank") as system:`. The end of the block shuts it down. It
-    binds itself to the event loop that runs at its first use. After that, any thread may call its
+    Use it as `async with ActorSystem("bank") as system:`. Leaving the block shuts it down. It binds
+    itself to the event loop that runs at its first use. After that, any thread may call its
     methods. Raises `ConfigError` for values out of range.
 
     - `bind`: where to listen for other nodes, such as "tcp://127.0.0.1:7400". Port 0 chooses a free
@@ -76,8 +76,8 @@ class ActorSystem(SystemBase):
       may if it listens, or if HOLON_ATTACH=1 is in the environment.
     - `supervision`: the strategy for top-level actors.
     - `ask_timeout`: in seconds, for asks without a timeout of their own.
-    - `slow_handler`: a handler that blocks the event loop for more seconds is named in a warning.
-    - `max_actors`: limits the users' actors, against code that spawns without end.
+    - `slow_handler`: a handler that blocks the event loop for more seconds is logged in a warning.
+    - `max_actors`: limits the number of user actors, to guard against runaway spawning.
     - `rng`: the source of random decisions, such as jitter.
     """
 
@@ -142,14 +142,13 @@ class ActorSystem(SystemBase):
         supervision: Strategy | None = None,
         **kwargs: Any,
     ) -> ActorRef[Any]:
-        """Make a top-level actor of `cls(*args, **kwargs)` and return its reference.
+        """Spawn a top-level actor of `cls(*args, **kwargs)` and return its reference.
 
         `mailbox` is `Unbounded()` (the default), `Bounded(n)` or `Priority(key)`. `dispatcher` is
         "loop" for the event loop, "thread" for a thread of the actor's own, if handlers block, or
         "process" for a process, if they keep a core busy or may crash. The constructor runs there.
-        Messages to a process and answers are copied, and the supervisor gets the constructor's
-        exceptions.
-        `supervision` is the strategy that the new actor applies to its children.
+        Messages to a process and its replies are copied, and the supervisor gets the constructor's
+        exceptions. `supervision` is the strategy that the new actor applies to its children.
 
         Raises what the constructor raises, `NameTaken`, `InvalidAddress`, `ConfigError`,
         `ActorLimitReached`, `UnpicklableActor`, or `ActorStopped` if the system is shutting down.
@@ -171,10 +170,10 @@ class ActorSystem(SystemBase):
         supervision: Strategy | None = None,
         **kwargs: Any,
     ) -> ActorRef[Any]:
-        """Make `size` actors of one class behind one reference.
+        """Spawn `size` actors of one class behind one reference.
 
         `routing` chooses the worker for a message. "consistent-hash" needs `key(message)`.
-        "broadcast" sends to all workers, and an ask returns the list of their answers.
+        "broadcast" sends to all workers, and an ask returns the list of their replies.
         `supervision` applies to the workers. Raises the errors of `spawn`.
         """
         self._bind()
@@ -199,8 +198,8 @@ class ActorSystem(SystemBase):
 
     def ref(self, address: Address | str) -> ActorRef[Any]:
         """Return the reference for an address, also on another node. Without such an actor, tells
-        become dead letters and asks raise `ActorNotFound`. Raises `InvalidAddress` if the text is
-        no address.
+        become dead letters and asks raise `ActorNotFound`. Raises `InvalidAddress` if the string is
+        not a valid address.
         """
         self._bind()
         where = Address.parse(address) if isinstance(address, str) else address
@@ -213,7 +212,7 @@ class ActorSystem(SystemBase):
         return inside or DeadRef(self, where)
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
-        """Return the living actor at a path such as `/user/ada`, or None."""
+        """Return the live actor at a path such as `/user/ada`, or None."""
         self._bind()
         root, *names = path.strip("/").split("/")
         cell = {"user": self._user, "system": self._own}.get(root)
@@ -222,9 +221,7 @@ class ActorSystem(SystemBase):
         return cell
 
     def snapshot(self) -> list[ActorSnapshot]:
-        """Return a snapshot of each living actor: parents before children, the system's own
-        last.
-        """
+        """Return a snapshot of each live actor: parents before children, the system's own last."""
         self._bind()
         return self._from_loop(self._snapshot)
 
@@ -236,7 +233,7 @@ class ActorSystem(SystemBase):
         return filter(None, (self._user, self._own))
 
     def statistics(self) -> SystemStatistics:
-        """Return counts of actors, dead letters, late answers and failures."""
+        """Return counts of actors, dead letters, late replies and failures."""
         roots = 1 if self._own is None else 2
         spawned = max(0, self._uid - self._uid_base - roots - self._own_spawned)
         return SystemStatistics(actors=self._users_actors(), spawned=spawned, **self._counts)
@@ -267,7 +264,7 @@ class ActorSystem(SystemBase):
 
     async def connect(self, endpoint: str, timeout: float | None = None) -> Peer:
         """Return name, endpoint and incarnation of the system at `endpoint`. `timeout` is in
-        seconds. Raises `NodeUnreachable`, or `InvalidAddress` for no valid endpoint.
+        seconds. Raises `NodeUnreachable`, or `InvalidAddress` for an invalid endpoint.
         """
         self._bind()
         return await self._remote.connect(
@@ -396,5 +393,5 @@ class ActorSystem(SystemBase):
 
 def _positive(name: str, value: N) -> N:
     if not value > 0:
-        raise ConfigError(f"ActorSystem({name}={value}): more than 0")
+        raise ConfigError(f"ActorSystem({name}={value}): must be more than 0")
     return value

@@ -1,4 +1,4 @@
-"""Begins and ends the traces of messages in an actor system."""
+"""Starts and stops the tracing of messages in an actor system."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _OWN_MODULES = tuple(f"holon_actors.{part}." for part in _OWN)
 
 
 def trace_actors(system: ActorSystem, tracer: Tracer) -> None:
-    """Give the messages of all users' actors to `tracer`, also of those that are spawned later."""
+    """Trace the messages of all user actors with `tracer`, including actors spawned later."""
     # A variable that is set is found several times as fast as one that is not.
     current_trace.set(current_trace.get())
     system._context.run(current_trace.set, None)  # else all turns would belong to this trace

@@ -1,12 +1,12 @@
 """The API without `await`, for scripts, notebooks and frameworks that block.
 
 A system or engine of this package runs its event loop in its own thread. Each method passes the
-call to the loop and waits for the result. The end of a `with` block shuts the system, engine or
-router down. An actor's code gets ordinary references, for example as `self.ref` or `sender`; only
-the objects of this package block.
+call to the loop and waits for the result. Leaving a `with` block shuts the system, engine or router
+down. An actor's code gets ordinary references, for example as `self.ref` or `sender`; only the
+objects of this package block.
 
 A process that is forked later has no copy of the thread. There each call raises `SystemNotRunning`.
-Make the system or engine in each worker.
+Create the system or engine in each worker.
 """
 
 from holon_actors.blocking._loop import BlockedLoop

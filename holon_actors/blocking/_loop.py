@@ -30,7 +30,7 @@ class BlockedLoop(HolonError, RuntimeError):
     """
 
     def __init__(self, name: str) -> None:
-        super().__init__(f"{name}: this would block its own event loop; use the async verbs here")
+        super().__init__(f"{name}: this would block its own event loop; use the async API here")
         self.name = name
 
 

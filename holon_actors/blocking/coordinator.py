@@ -21,12 +21,12 @@ class Job:
 
     @property
     def id(self) -> str:
-        """The name by which any client finds the job."""
+        """The id by which any client finds the job."""
         return self._job.id
 
     @property
     def progress(self) -> distributed.Progress:
-        """How far the job is."""
+        """The job's progress."""
         return self._loop.call(lambda: self._job.progress)
 
     @property
@@ -35,11 +35,11 @@ class Job:
         return self._loop.call(lambda: self._job.status)
 
     def result(self) -> Any:
-        """Wait for the end of the job, and return its result or raise its error."""
+        """Wait for the job to finish, and return its result or raise its error."""
         return self._loop.run(_awaited(self._job))
 
     def cancel(self) -> None:
-        """End the job without a result, for all clients."""
+        """Cancel the job, which leaves it without a result, for all clients."""
         self._loop.call(self._job.cancel)
 
 
@@ -70,7 +70,7 @@ class Coordinator(EndedByBlock):
         )
 
     def submit(self, served: Any, data: Any = None, **options: Any) -> Job:
-        """Hand over a job, and return it once it is accepted."""
+        """Submit a job, and return it once it is accepted."""
         return Job(self._loop, self._loop.run(self._coordinator.submit(served, data, **options)))
 
     def job(self, id: str, **options: Any) -> Job:  # noqa: A002  # the name that users expect
@@ -82,15 +82,15 @@ class Coordinator(EndedByBlock):
         return self._loop.run(self._coordinator.jobs(most))
 
     def describe(self, id: str) -> distributed.JobDetails:  # noqa: A002
-        """Return how a job stands, where its time has gone, and what its tasks have logged."""
+        """Return a job's status, where it has spent its time, and what its tasks have logged."""
         return self._loop.run(self._coordinator.describe(id))
 
     def cancel(self, id: str) -> distributed.JobInfo:  # noqa: A002
-        """End a job without a result, for all clients. Returns how it has ended."""
+        """Cancel a job for all clients. Returns its final state."""
         return self._loop.run(self._coordinator.cancel(id))
 
     def stop(self) -> None:
-        """End the coordinator, and the thread. Does nothing if it is called again."""
+        """Stop the coordinator and its thread. Does nothing if it is called again."""
         if not self._loop.closed:
             self._loop.run(self._coordinator.stop())
             self._loop.close()

@@ -20,7 +20,7 @@ class Debugger(EndedByBlock):
     `holon_actors.viz.Debugger`, whose methods are described there.
 
     `timeout` limits how long `run`, a step and the like wait for the next pause, in seconds. They
-    raise `TimeoutError` after that, and the flow runs on.
+    raise `TimeoutError` after that, and the flow keeps running.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class Debugger(EndedByBlock):
     # --- running ---
 
     def run(self, value: Any = None, *, stop_first: bool = False) -> viz.DebugState:
-        """Run the flow until its first pause or its end, and return the state."""
+        """Run the flow until it pauses or finishes, and return the state."""
         return self._wait_for(lambda: self._debugger.run(value, stop_first=stop_first))
 
     def step(self) -> viz.DebugState:
@@ -92,7 +92,7 @@ class Debugger(EndedByBlock):
         return self._wait_for(self._debugger.pause)
 
     def wait(self) -> viz.DebugState:
-        """Wait for the next pause or the end if the flow is running."""
+        """If the flow is running, wait until it pauses or finishes."""
         return self._wait_for(self._debugger.wait)
 
     def edit(self, value: Any) -> None:
@@ -103,7 +103,7 @@ class Debugger(EndedByBlock):
 
     @property
     def state(self) -> viz.DebugState:
-        """Where the flow is."""
+        """The current state of the flow."""
         return self._debugger.state
 
     @property
@@ -131,12 +131,12 @@ class Debugger(EndedByBlock):
 
     def cancel(self) -> None:
         """Cancel the flow. It can be run again. Raises `TimeoutError` like a step, as a function
-        that runs in a thread has to end first.
+        that runs in a thread has to return first.
         """
         self._wait_for(self._debugger.stop)
 
     def stop(self) -> None:
-        """Cancel the flow, and end the thread. Does nothing if it is called again."""
+        """Cancel the flow, and stop the thread. Does nothing if it is called again."""
         if not self._loop.closed:
             self._loop.run(self._debugger.stop())
             self._loop.close()

@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class Execution(Generic[T]):
-    """A flow that a blocking engine runs. Made by `Engine.submit`."""
+    """A flow that a blocking engine runs. Returned by `Engine.submit`."""
 
     def __init__(self, loop: Loop, execution: runtime.Execution[T]) -> None:
         self._loop = loop
@@ -38,14 +38,14 @@ class Execution(Generic[T]):
         return self._execution.trace
 
     def done(self) -> bool:
-        """Return True if the execution has ended."""
+        """Return True if the execution has finished."""
         return self._execution.done()
 
     def result(self, timeout: float | None = None) -> T:
         """Wait for the flow and return its result, or raise its error.
 
         `timeout` limits this wait, in seconds, and not the flow: after the `TimeoutError` the flow
-        goes on.
+        keeps running.
         """
 
         async def wait() -> T:
@@ -55,7 +55,7 @@ class Execution(Generic[T]):
         return self._loop.run(wait())
 
     def cancel(self) -> bool:
-        """Cancel the execution. Returns False if it has already ended."""
+        """Cancel the execution. Returns False if it has already finished."""
         return self._loop.call(self._execution.cancel)
 
 
@@ -99,7 +99,7 @@ class Engine(EndedByBlock):
 
     def shutdown(self, timeout: float | None = 10.0) -> runtime.EngineStats:
         """Wait up to `timeout` seconds for accepted flows (None: without limit), cancel the rest,
-        and end the thread. Returns the final statistics; so does a second call.
+        and stop the thread. Returns the final statistics; so does a second call.
         """
         if self._stats is None:
             self._stats = self._loop.run(self._engine.shutdown(timeout))

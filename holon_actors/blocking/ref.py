@@ -37,7 +37,7 @@ class ActorRef(Generic[M]):
 
     @property
     def is_alive(self) -> bool:
-        """True while the actor takes messages."""
+        """True while the actor accepts messages."""
         return self.ref.is_alive
 
     def tell(self, message: M) -> None:
@@ -62,7 +62,7 @@ class ActorRef(Generic[M]):
     def ask_future(self, message: M, timeout: float | None = None) -> Future[object]: ...
     def ask_future(self, message: Any, timeout: float | None = None) -> Future[Any]:
         """Send a message and return a future for the reply at once. The message keeps its place
-        among those that the thread sends. Cancelling the future ends the ask.
+        among those that the thread sends. Cancelling the future cancels the ask.
         """
         return self.ref.ask_future(message, timeout)
 
@@ -78,21 +78,21 @@ class ActorRef(Generic[M]):
             raise ActorStopped(self.address, "shutdown")
 
     def stop(self, *, drain: bool = False) -> None:
-        """End the actor after its current message, or with `drain=True` after the messages that
+        """Stop the actor after its current message, or with `drain=True` after the messages that
         were sent before. See `holon_actors.ActorRef.stop`.
         """
         self.ref.stop(drain=drain)
 
     def wait_stopped(self, timeout: float | None = None) -> str:
-        """Wait until the actor has ended, and return the reason, such as "stopped" or "failed".
-        `timeout` is in seconds. Raises `TimeoutError` and `BlockedLoop`.
+        """Wait until the actor has terminated, and return the reason, such as "stopped" or
+        "failed". `timeout` is in seconds. Raises `TimeoutError` and `BlockedLoop`.
         """
         if self._loop.closed:
             return reason_after_shutdown(self.ref)
         return self._loop.run(self.ref.wait_stopped(timeout))
 
     def kill(self) -> None:
-        """Cancel the current message and end the actor."""
+        """Cancel the current message and terminate the actor."""
         self.ref.kill()
 
     def __eq__(self, other: object) -> bool:

@@ -55,7 +55,7 @@ class Router(EndedByBlock):
         return self._loop.call(self._router.describe)
 
     def stop(self) -> None:
-        """End the links to the nodes, and the thread. Does nothing if it is called again."""
+        """Close the links to the nodes, and stop the thread. Does nothing if it is called again."""
         if not self._loop.closed:
             self._loop.run(self._router.stop())
             self._loop.close()

@@ -109,12 +109,12 @@ class ActorSystem(EndedByBlock):
         return ActorRef(self._loop, self._system.ref(address))
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
-        """Return the living actor at a path, or None."""
+        """Return the live actor at a path, or None."""
         found = self._system.lookup(path)
         return None if found is None else ActorRef(self._loop, found)
 
     def snapshot(self) -> list[ActorSnapshot]:
-        """Return a snapshot of each living actor."""
+        """Return a snapshot of each live actor."""
         return self._system.snapshot()
 
     def statistics(self) -> SystemStatistics:
@@ -122,7 +122,7 @@ class ActorSystem(EndedByBlock):
         return self._system.statistics()
 
     def shutdown(self, timeout: float = 10.0) -> ShutdownReport:
-        """Stop all actors and end the thread. See `holon_actors.ActorSystem.shutdown`. Returns the
+        """Stop all actors and the thread. See `holon_actors.ActorSystem.shutdown`. Returns the
         final report; so does a second call.
         """
         if self._report is None:
@@ -153,11 +153,11 @@ class Cluster:
         self._loop.run(self._system.cluster.join(endpoint, timeout))
 
     def leave(self, timeout: float = 5.0) -> None:
-        """Leave the cluster, after telling the other members. `timeout` is in seconds."""
+        """Leave the cluster, after notifying the other members. `timeout` is in seconds."""
         self._loop.run(self._system.cluster.leave(timeout))
 
     def down(self, member: Member | str) -> None:
-        """Declare a member dead. `member` is a `Member`, its name or its address. Raises
+        """Declare a member down. `member` is a `Member`, its name or its address. Raises
         `UnknownMember`.
         """
         self._loop.call(self._system.cluster.down, member)
@@ -180,7 +180,7 @@ class Events:
         return self._loop.call(self._system.events.subscribe, types, callback)
 
     def stream(self, *types: type) -> Iterator[Any]:
-        """Iterate over the events of these classes from now on, until the system ends."""
+        """Iterate over the events of these classes from now on, until the system shuts down."""
         stream = self._loop.call(self._system.events.stream, *types)
 
         def events() -> Iterator[Any]:

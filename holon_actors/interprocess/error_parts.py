@@ -81,7 +81,7 @@ def error_text(error: BaseException) -> str:
     try:
         return str(error)
     except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
-        return f"(its text cannot be had: {type(broken).__name__})"
+        return f"(str() of the error raised {type(broken).__name__})"
 
 
 # --- sending ---
@@ -117,7 +117,7 @@ def _own_traceback(error: BaseException) -> str:
     try:
         calls = "".join(traceback.format_tb(error.__traceback__))[-_TRACEBACK_CHARS:]
     except Exception as broken:  # noqa: BLE001  # a module's loader may fail to return its source
-        calls = f"  (it cannot be had: {type(broken).__name__})\n"
+        calls = f"  (formatting the traceback raised {type(broken).__name__})\n"
     return f"Traceback (most recent call last):\n{calls}{type_name(error)}: {error_text(error)}"
 
 
@@ -210,7 +210,7 @@ class _PlainPickler(pickle.Pickler):
         if isinstance(value, BaseException):
             return self._reduced(value)
         if isinstance(value, type | FunctionType) and value.__module__ == "__main__":
-            raise pickle.PicklingError("the main script of the other process is another one")
+            raise pickle.PicklingError("the other process has a different main script")
         return NotImplemented
 
 
@@ -220,7 +220,7 @@ class _PlainPickler(pickle.Pickler):
 def _loaded(data: bytes) -> BaseException:
     error = pickle.loads(data)  # noqa: S301  # of a process of this program
     if not isinstance(error, BaseException):  # an exception's own __reduce__ may return anything
-        raise TypeError(f"{error!r} is no exception")
+        raise TypeError(f"{error!r} is not an exception")
     return error
 
 

@@ -38,7 +38,7 @@ class FolderLock:
             self.leave()
             if error.errno != errno.EWOULDBLOCK:
                 raise
-            reason = "another process, or another disk of this one, uses the folder"
+            reason = "the directory is in use by another process, or another disk in this process"
             raise DiskLocked(str(folder), "lock", errno.EAGAIN, reason) from None
 
     def release(self) -> None:

@@ -17,11 +17,11 @@ Told: TypeAlias = Callable[[BaseException | None], None]
 
 
 class SharedSync:
-    """The syncs of one file, folder or log.
+    """The syncs of one file, directory or log.
 
     `begin` starts a sync. It gets a callback, to be called in a later turn of the event loop when
-    the sync has ended. `over` is called at the end of every sync, before the callers that wait for
-    it.
+    the sync has completed. `over` is called at the end of every sync, before the callers that wait
+    for it.
     """
 
     __slots__ = ("_begin", "_loop", "_over", "_waiting", "busy")
@@ -35,20 +35,20 @@ class SharedSync:
 
     @property
     def lost(self) -> bool:
-        """Return whether a sync can never report its end because its event loop was closed."""
+        """Return whether a sync can never report completion because its event loop was closed."""
         return self.busy and self._loop is not None and self._loop.is_closed()
 
     def then(self, told: Told) -> None:
-        """Call `told` when a sync has ended that starts now or later, in the loop turn in which it
-        ends.
+        """Call `told` when a sync has completed that starts now or later, in the loop turn in which
+        it completes.
         """
         self._waiting.append(told)
         if not self.busy:
             self._start()
 
     def wait(self) -> asyncio.Future[None]:
-        """Return a future for the end of a sync that starts now or later. Cancelling the future
-        does not affect other callers.
+        """Return a future for the completion of a sync that starts now or later. Cancelling the
+        future does not affect other callers.
         """
         end: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.then(partial(conclude, end))

@@ -67,7 +67,7 @@ class File(Protocol):
         ...
 
     def sync(self) -> asyncio.Future[None]:
-        """Wait until the present content of the file survives a crash. Raises `SyncFailed`, at once
+        """Wait until the current content of the file survives a crash. Raises `SyncFailed`, at once
         or when awaited.
 
         Callers that wait at the same time share one sync.
@@ -75,43 +75,43 @@ class File(Protocol):
         ...
 
     def sync_then(self, told: Told) -> None:
-        """Like `sync`, but call `told` at the end instead of returning a future. The call is made
-        in a later turn of the event loop, in the turn in which the sync ends. Raises `SyncFailed`
-        if `sync` would raise it at once.
+        """Like `sync`, but call `told` on completion instead of returning a future. The call is
+        made in a later turn of the event loop, in the turn in which the sync completes. Raises
+        `SyncFailed` if `sync` would raise it at once.
         """
         ...
 
     def store(self, offset: int, data: Buffer, *, keep: bool = True) -> asyncio.Future[None]:
-        """Start to write a large amount of data at an offset, in pieces. The future ends when all
-        of it survives a crash, and raises what `write` and `sync` raise.
+        """Start to write a large amount of data at an offset, in pieces. The future completes when
+        all of it survives a crash, and raises what `write` and `sync` raise.
 
-        With `keep=False` the data does not stay in the system's cache. Reading it then needs the
+        With `keep=False` the data does not stay in the page cache. Reading it then needs the
         device, but storing takes little memory, and is much faster where a virtual machine first
         has to get that memory from its host.
 
-        Until the future ends, the data must not change, and reads of this range may return old or
-        new bytes. If one store fails, stores that ran at the same time may not report an error:
+        Until the future completes, the data must not change, and reads of this range may return old
+        or new bytes. If one store fails, stores that ran at the same time may not report an error:
         rely on none of them.
         """
         ...
 
     def fetch(self, offset: int, size: int) -> asyncio.Future[bytes]:
-        """Start to read like `read`, outside of the event loop. Fetches end in the order in which
-        they were started.
+        """Start to read like `read`, outside of the event loop. Fetches complete in the order in
+        which they were started.
 
-        For a while, the data stays in the system's cache, where `read` finds it without the device.
+        For a while, the data stays in the page cache, where `read` finds it without the device.
         """
         ...
 
     def close(self) -> None:
-        """Close the file without a sync. Stores and fetches that were started still end; a store
-        that is not durable yet may raise `StorageClosed`.
+        """Close the file without a sync. Stores and fetches that were started still complete; a
+        store that is not durable yet may raise `StorageClosed`.
         """
         ...
 
 
 class Disk(Protocol):
-    """A folder of files, without subfolders.
+    """A directory of files, without subdirectories.
 
     All methods raise `StorageError`, `StorageClosed` after `close`, and `InvalidFileName`.
     """
@@ -152,13 +152,13 @@ class Disk(Protocol):
         result or exception. The data that it works on must not change meanwhile.
 
         Use it for work that takes much longer than a turn of the event loop and mostly runs without
-        the interpreter's lock. With `background`, the work gets only a small share of a busy
-        processor: for results that nothing waits for.
+        the GIL. With `background`, the work gets only a small share of a busy CPU: for results that
+        nothing waits for.
         """
         ...
 
     def close(self) -> None:
-        """Close the folder and all of its files, without a sync."""
+        """Close the directory and all of its files, without a sync."""
         ...
 
 
@@ -174,4 +174,4 @@ def checked_name(name: str) -> str:
 def check_range(offset: int, size: int) -> None:
     """Raise ValueError if the offset or the size is negative."""
     if offset < 0 or size < 0:
-        raise ValueError(f"{size} bytes at offset {offset}: neither can be negative")
+        raise ValueError(f"{size} bytes at offset {offset}: size and offset must not be negative")

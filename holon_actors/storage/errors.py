@@ -26,10 +26,10 @@ FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 @wire_named("holon_actors.storage.errors.StorageError")
 class StorageError(HolonError, OSError):
-    """An operation on the disk failed: stop relying on the file, or try again if that is safe.
+    """An operation on the disk failed: stop relying on the file, or retry if that is safe.
 
-    `path` is the file or folder, `operation` the method, such as "read", and `errno` the system's
-    error number. A failed write may have been done in part.
+    `path` is the file or directory, `operation` the method, such as "read", and `errno` the
+    system's error number. A failed write may have been done in part.
     """
 
     def __init__(self, path: str, operation: str, number: int, reason: str | None = None) -> None:
@@ -66,12 +66,12 @@ class SyncFailed(StorageError):
 
 @wire_named("holon_actors.storage.errors.DiskLocked")
 class DiskLocked(StorageError):
-    """Another process uses the folder: end that process, or use another folder."""
+    """Another process uses the directory: stop that process, or use another directory."""
 
 
 @wire_named("holon_actors.storage.errors.StorageClosed")
 class StorageClosed(HolonError, ValueError):
-    """A file or disk was used after `close`: a mistake of the calling code."""
+    """A file or disk was used after `close`: a bug in the calling code."""
 
     def __init__(self, path: str, operation: str) -> None:
         super().__init__(f"{operation} {path!r}: it is closed")
@@ -81,11 +81,12 @@ class StorageClosed(HolonError, ValueError):
 
 @wire_named("holon_actors.storage.errors.InvalidFileName")
 class InvalidFileName(HolonError, ValueError):
-    """A file name that could lead out of the folder, or that some systems do not accept."""
+    """A file name that could lead out of the directory, or that some systems do not accept."""
 
     def __init__(self, name: str) -> None:
         super().__init__(
-            f"{name!r} is no file name: letters, digits, '_', '-' and '.', not first, at most 200"
+            f"{name!r} is not a valid file name: use at most 200 letters, digits, '_', '-' and "
+            "'.', and do not start with '.'"
         )
         self.name = name
 

@@ -45,12 +45,12 @@ _OVERLAPPING_FROM = 2
 
 
 class OsDisk:
-    """The files of one folder. A missing folder is created, with its parents; after the first
+    """The files of one directory. A missing directory is created, with its parents; after the first
     `sync_names` they survive a crash.
 
-    With `lock`, the folder is locked against other `OsDisk` objects that use `lock`, until `close`
-    is called or this process ends, whatever it has forked. Raises `DiskLocked` if the folder is
-    locked already, and `StorageError`.
+    With `lock`, the directory is locked against other `OsDisk` objects that use `lock`, until
+    `close` is called or this process exits, even if it has forked children. Raises `DiskLocked` if
+    the directory is already locked, and `StorageError`.
     """
 
     def __init__(self, folder: str | Path, *, lock: bool = False) -> None:
@@ -345,7 +345,7 @@ def _identity(stat: os.stat_result) -> tuple[int, int]:
 
 
 def _poisoned(path: str, operation: str) -> SyncFailed:
-    return SyncFailed(path, operation, errno.EIO, "an earlier sync of it failed")
+    return SyncFailed(path, operation, errno.EIO, "an earlier sync failed")
 
 
 def _report_flushed(path: str, operation: str, ended: Told, number: int) -> None:

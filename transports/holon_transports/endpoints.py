@@ -106,8 +106,8 @@ def check_protected(text: str, endpoint: Endpoint, *, protected: bool) -> None:
     if not (endpoint.is_local or protected):
         raise EndpointRefused(
             text,
-            "beyond this machine only with keys (`holon keygen`, then security=Curve(...)), "
-            "or with insecure=True",
+            "an endpoint beyond this machine needs keys (`holon keygen`, then "
+            "security=Curve(...)), or insecure=True",
         )
 
 
@@ -117,7 +117,7 @@ def parse_endpoint(text: str) -> Endpoint:
     if not separator:
         raise InvalidEndpoint(text, "expected SCHEME://..., such as tcp://127.0.0.1:7400")
     if any(char.isspace() or not char.isprintable() for char in text):
-        raise InvalidEndpoint(text, "it has spaces or characters that cannot be seen")
+        raise InvalidEndpoint(text, "it contains spaces or unprintable characters")
 
     place, _, query = rest.partition("?")
     peer = _peer(text, query)
@@ -138,10 +138,10 @@ def _peer(text: str, query: str) -> str | None:
         return None
     key, separator, value = query.partition("=")
     if not separator or key != "peer":
-        raise InvalidEndpoint(text, "after the question mark only peer=NAME is understood")
+        raise InvalidEndpoint(text, "after the question mark only peer=NAME is allowed")
     name = unquote(value)
     if not SYSTEM_NAME.fullmatch(name):
-        raise InvalidEndpoint(text, f"{name!r} is no system name")
+        raise InvalidEndpoint(text, f"{name!r} is not a valid system name")
     return name
 
 
@@ -150,7 +150,7 @@ def _tcp(text: str, place: str, peer: str | None) -> TcpEndpoint:
     if not separator:
         raise InvalidEndpoint(text, "a port is missing: tcp://HOST:PORT")
     if not (port.isascii() and port.isdigit() and int(port) <= _PORT_MAX):
-        raise InvalidEndpoint(text, f"{port!r} is no port: 0 to {_PORT_MAX}")
+        raise InvalidEndpoint(text, f"{port!r} is not a valid port: use 0 to {_PORT_MAX}")
     return TcpEndpoint(_host(text, host), int(port), peer)
 
 
@@ -161,16 +161,16 @@ def _host(text: str, host: str) -> str:
         try:
             return ipaddress.IPv6Address(host[1:-1]).compressed
         except ValueError as error:
-            raise InvalidEndpoint(text, f"{host} is no IPv6 address") from error
+            raise InvalidEndpoint(text, f"{host} is not a valid IPv6 address") from error
     if ":" in host:
         raise InvalidEndpoint(text, "an IPv6 address needs brackets: tcp://[::1]:7400")
     if re.fullmatch(r"[0-9.]+", host):
         try:
             return str(ipaddress.IPv4Address(host))
         except ValueError as error:
-            raise InvalidEndpoint(text, f"{host!r} is no IPv4 address") from error
+            raise InvalidEndpoint(text, f"{host!r} is not a valid IPv4 address") from error
     if len(host) > _HOST_BYTES_MAX or not _HOST_NAME.fullmatch(host):
-        raise InvalidEndpoint(text, f"{host!r} is no host")
+        raise InvalidEndpoint(text, f"{host!r} is not a valid host")
     return host.lower()
 
 

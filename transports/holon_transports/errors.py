@@ -44,7 +44,7 @@ class CodecError(HolonError, ValueError):
 class InvalidEndpoint(TransportError, ConfigError):
     """An endpoint is malformed, or not usable for this purpose: correct it.
 
-    `endpoint` is the text as given, `reason` the mistake.
+    `endpoint` is the string as given, `reason` the problem.
     """
 
     def __init__(self, endpoint: str, reason: str) -> None:
@@ -55,9 +55,9 @@ class InvalidEndpoint(TransportError, ConfigError):
 
 @wire_named("holon_transports.errors.EndpointInUse")
 class EndpointInUse(TransportError, OSError):
-    """Another process or transport listens at `endpoint`: end it, or choose another endpoint."""
+    """Another process or transport listens at `endpoint`: stop it, or choose another endpoint."""
 
-    def __init__(self, endpoint: str, reason: str = "somebody listens there already") -> None:
+    def __init__(self, endpoint: str, reason: str = "the address is already in use") -> None:
         super().__init__(f"endpoint {endpoint!r}: {reason}")
         self.endpoint = endpoint
         self.reason = reason
@@ -75,12 +75,12 @@ class EndpointRefused(TransportError, PermissionError):
 
 @wire_named("holon_transports.errors.TransportClosed")
 class TransportClosed(TransportError, RuntimeError):
-    """A transport was used after `close`, or before `start`: a mistake of the calling code."""
+    """A transport was used after `close`, or before `start`: a bug in the calling code."""
 
 
 @wire_named("holon_transports.errors.KeyFileError")
 class KeyFileError(TransportError, ConfigError):
-    """A key file or a folder of key files cannot be used: `reason` says what to correct at
+    """A key file or a directory of key files cannot be used: `reason` says what to correct at
     `path`.
     """
 

@@ -22,10 +22,10 @@ _DELIVERED_PER_TURN = 64
 
 
 class InprocHub:
-    """The names of one process, or of one test.
+    """The `inproc://` endpoints of one process, or of one test.
 
-    `room` is how many sends may wait in a channel. More room takes more memory when a receiver is
-    slow.
+    `room` is how many sends may wait in a channel. A larger value takes more memory when a receiver
+    is slow.
     """
 
     def __init__(self, *, room: int = 1024) -> None:
@@ -97,7 +97,7 @@ class InprocTransport:
 
     def _check_open(self) -> None:
         if self._receiver is None:
-            raise TransportClosed("the transport is not started, or closed")
+            raise TransportClosed("the transport is closed or has not been started")
 
     def _accept(self, caller: InprocChannel) -> InprocChannel:
         channel = InprocChannel(self, "inproc caller")

@@ -60,7 +60,7 @@ def write_key_pair(folder: str | os.PathLike[str], name: str) -> KeyPairFiles:
         raise KeyFileError(str(public_path), f"{name!r} cannot be the name of a system")
     for path in (public_path, secret_path):
         if path.exists():
-            raise KeyFileError(str(path), "is there already, and keys are never overwritten")
+            raise KeyFileError(str(path), "already exists, and keys are never overwritten")
     import zmq  # noqa: PLC0415 - only needed with keys
 
     public, secret = zmq.curve_keypair()
@@ -79,13 +79,13 @@ def read_key_pair(path: str | os.PathLike[str]) -> KeyPair:
     """
     keys, mode = _read(Path(path))
     if "secret" not in keys:  # checked before the mode: others may read a public key
-        raise KeyFileError(str(path), "has no secret key: name the .key_secret file")
+        raise KeyFileError(str(path), "has no secret key: pass the .key_secret file")
     if mode != _MOUNTED_FOR_GROUP:
         _refuse_access(path, mode, forbidden=_ANY_ACCESS_BY_OTHERS, remedy="chmod 600")
     import zmq  # noqa: PLC0415 - as above
 
     if zmq.curve_public(keys["secret"]) != keys["public"]:
-        raise KeyFileError(str(path), "its public key is not that of its secret key")
+        raise KeyFileError(str(path), "its public key does not match its secret key")
     return KeyPair(keys["public"], keys["secret"])
 
 
@@ -99,10 +99,12 @@ class KeyFolder:
         self._by_name: dict[str, bytes] = {}
         self._by_key: dict[bytes, str] = {}
         if not self.path.is_dir():
-            raise KeyFileError(str(path), "is no folder: it should have the .key files of peers")
+            raise KeyFileError(
+                str(path), "is not a directory: expected one with the peers' .key files"
+            )
         # Kubernetes mounts folders read-only, but with the mode of /tmp.
         if self.path.stat().st_mode & _WRITABLE_BY_OTHERS and not _is_read_only(self.path):
-            raise KeyFileError(str(path), f"everybody may change it: chmod o-w {path}")
+            raise KeyFileError(str(path), f"is writable by all users: chmod o-w {path}")
         self.refresh()
         if self.problems:
             raise self.problems[0]
@@ -161,7 +163,9 @@ class KeyFolder:
         key = keys["public"]
         other = self._by_key.get(key)
         if other is not None:
-            raise KeyFileError(str(path), f"has the same key as {other}.key: whose is it?")
+            raise KeyFileError(
+                str(path), f"has the same key as {other}.key: each system needs its own key"
+            )
         self._by_name[path.stem] = key
         self._by_key[key] = path.stem
 
@@ -180,7 +184,7 @@ def _write(path: Path, mode: int, text: str) -> None:
 def _text(public: bytes, secret: bytes | None) -> str:
     lines = ["#   A ZeroMQ CURVE certificate, made by `holon keygen`."]
     if secret is not None:
-        lines.append("#   It has the SECRET key: show it to nobody, and keep its permissions.")
+        lines.append("#   It has the SECRET key: do not share it, and keep its permissions.")
     lines += ["", "metadata", "curve", f'    public-key = "{public.decode()}"']
     if secret is not None:
         lines.append(f'    secret-key = "{secret.decode()}"')
@@ -204,9 +208,9 @@ def _read(path: Path) -> tuple[dict[str, bytes], int]:
         raise KeyFileError(str(path), f"cannot be read: {error.strerror}") from error
     found = {match[1]: match[2].encode() for line in lines if (match := _LINE.fullmatch(line))}
     if "public" not in found:
-        raise KeyFileError(str(path), "has no public key: is it one of `holon keygen`?")
+        raise KeyFileError(str(path), "has no public key: create key files with `holon keygen`")
     if not all(map(_is_key, found.values())):
-        raise KeyFileError(str(path), "has something in it that is no key")
+        raise KeyFileError(str(path), "contains an invalid key")
     return found, mode
 
 

@@ -22,7 +22,7 @@ __all__ = ["Curve"]
 class Curve:
     """Encrypted links with peers that are known by their keys.
 
-    `key` is this node's own `NAME.key_secret` file, `authorized` the folder with the `<system
+    `key` is this node's own `NAME.key_secret` file, `authorized` the directory with the `<system
     name>.key` files of the peers. The constructor reads both, and raises `KeyFileError`, a
     `ConfigError`.
     """

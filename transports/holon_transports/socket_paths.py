@@ -13,12 +13,12 @@ __all__ = ["absolute_endpoint"]
 def absolute_endpoint(endpoint: IpcEndpoint) -> IpcEndpoint:
     """Return the endpoint with an absolute path. A relative path is resolved from the current
     folder, without `..` and symbolic links, so that all processes get the same text. Raises
-    `InvalidEndpoint` if the current folder was removed.
+    `InvalidEndpoint` if the working directory was removed.
     """
     path = Path(endpoint.path)
     if not path.is_absolute():
         try:
             path = path.parent.resolve() / path.name
         except FileNotFoundError:
-            raise InvalidEndpoint(str(endpoint), "the current folder was removed") from None
+            raise InvalidEndpoint(str(endpoint), "the working directory was removed") from None
     return IpcEndpoint(str(path), endpoint.peer)

@@ -56,16 +56,16 @@ class Receiver(Protocol):
         ...
 
     def drained(self, channel: Channel) -> None:
-        """Called when a channel that had refused frames has room again."""
+        """Called when a channel that had rejected frames has room again."""
         ...
 
     def broken(self, channel: Channel, reason: str) -> None:
-        """Called when a channel cannot be used for now, or its peer breaks the rules of the
-        transport, for example with refused keys or frames that are too large. Never called for mere
+        """Called when a channel cannot be used for now, or its peer violates the transport's
+        protocol, for example with rejected keys or frames that are too large. Never called for mere
         silence.
 
-        A dialled channel goes on trying to connect, and works once the reason is gone; the same
-        reason is reported once. An accepted channel is over: if its peer sends again, the frames
+        A dialled channel keeps trying to connect, and works once the reason is gone; the same
+        reason is reported once. An accepted channel is closed: if its peer sends again, the frames
         come from a new channel.
         """
         ...

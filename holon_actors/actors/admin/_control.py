@@ -45,7 +45,7 @@ async def _send(cell: Cell, message: Any, timeout_s: float) -> Asked | Refused:
         async with asyncio.timeout(timeout_s):
             await cell.send(message)
     except TimeoutError:
-        text = f"the mailbox of {cell.path} had no room within {timeout_s:g} s"
+        text = f"the mailbox of {cell.path} was still full after {timeout_s:g} s"
         return Refused("timeout", "MailboxFull", text)
     return Asked(None)
 
@@ -56,7 +56,9 @@ async def stop(queries: QueryHandler, request: StopActor) -> Any:
     if isinstance(cell, Refused):
         return cell
     if cell.path.startswith("/system/"):
-        return Refused("rejected", "ConfigError", f"{cell.path} ends with the system")
+        return Refused(
+            "rejected", "ConfigError", f"{cell.path} only stops when the system shuts down"
+        )
     if request.kill:
         cell.kill()
     else:
@@ -65,7 +67,7 @@ async def stop(queries: QueryHandler, request: StopActor) -> Any:
         async with asyncio.timeout(request.timeout_s):
             await _lifecycle.until_gone(cell)
     except TimeoutError:
-        text = f"{cell.path} has not ended within {request.timeout_s:g} s ({doing(cell)})"
+        text = f"{cell.path} did not stop within {request.timeout_s:g} s ({doing(cell)})"
         return Refused("timeout", "TimeoutError", text)
     return Done()
 

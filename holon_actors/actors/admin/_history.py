@@ -110,7 +110,7 @@ def _described(event: ActorEvent) -> tuple[str, str]:
         case DeadLetter(message=message, recipient=recipient, reason=reason):
             return recipient.path, f"{type(message).__name__}: {reason}"
         case LateAnswer(ref=ref, message=message):
-            return ref.path, f"answer to {type(message).__name__}"
+            return ref.path, f"reply to {type(message).__name__}"
         case MailboxHighWater(ref=ref, depth=depth):
             return ref.path, f"{depth} unread messages"
         case LinkUp(node=node):

@@ -45,7 +45,7 @@ def message_from(text: str, to_ref: ToRef, *, near: str = "", registry: Registry
     value = {without_marks(name): item for name, item in value.items()}
     kind = value.pop("type")
     if not isinstance(kind, str):
-        raise MessageRejected(f'"type" is the name of a message class, not {kind!r}')
+        raise MessageRejected(f'"type" must be the name of a message class, not {kind!r}')
     return _make(_class_of(kind, near, registry), value, to_ref)
 
 
@@ -76,7 +76,7 @@ def _make(cls: type, given: dict[str, Any], to_ref: ToRef) -> Any:
     if hasattr(cls, "model_validate"):
         return _of_model(cls, given)
     if not is_dataclass(cls):
-        raise MessageRejected(f"{cls.__name__} is no message class with fields")
+        raise MessageRejected(f"{cls.__name__} is not a message class with fields")
     accepted = {each.name: each for each in fields(cls) if each.init}
     _check_names(cls, given, accepted)
     hints = resolved_hints(cls)

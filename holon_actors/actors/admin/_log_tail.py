@@ -88,7 +88,11 @@ def _line(number: int, record: logging.LogRecord) -> SystemLogLine:
         text = record.getMessage()
     except Exception:  # noqa: BLE001  # the message may not fit its arguments
         message = record.msg
-        text = message if type(message) is str else f"<a {type(message).__name__} without a text>"
+        text = (
+            message
+            if type(message) is str
+            else f"<a {type(message).__name__} that cannot be formatted>"
+        )
     if record.exc_info and record.exc_info[0] is not None:
         text += "\n" + "".join(traceback.format_exception(*record.exc_info)).rstrip()
     elif record.exc_text:

@@ -71,9 +71,11 @@ class Pausing:
 
     def _pause(self, cell: Cell, for_s: float) -> Any:
         if cell.path.startswith("/system/"):
-            return Refused("rejected", "ConfigError", f"{cell.path} belongs to the system")
+            return Refused(
+                "rejected", "ConfigError", f"{cell.path} belongs to the system and cannot be paused"
+            )
         if not 0 < for_s <= _LONGEST_S:
-            text = f"a pause of {for_s:g} s: between 0 and {_LONGEST_S:g} s are possible"
+            text = f"a pause of {for_s:g} s: must be between 0 and {_LONGEST_S:g} s"
             return Refused("rejected", "ConfigError", text)
         self._end_timer(cell)
         hold(cell)

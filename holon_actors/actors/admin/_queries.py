@@ -150,9 +150,13 @@ class QueryHandler:
     def _listing(self, request: ListActors) -> tuple[Picker, Iterator[Cell]] | Refused:
         if request.sort != "path" and request.sort not in SORTS:
             known = ", ".join(("path", *SORTS))
-            return Refused("rejected", "ConfigError", f"sort {request.sort!r}: one of {known}")
+            return Refused(
+                "rejected", "ConfigError", f"sort {request.sort!r}: must be one of {known}"
+            )
         if request.offset < 0 or not 0 <= request.limit <= _ROWS_MAX:
-            return Refused("rejected", "ConfigError", f"limit {request.limit}: 0 to {_ROWS_MAX}")
+            return Refused(
+                "rejected", "ConfigError", f"limit {request.limit}: must be from 0 to {_ROWS_MAX}"
+            )
         tops = self.tops(request.path)
         if not tops and not self.is_root(request.path):
             return not_found(request.path)
@@ -199,9 +203,9 @@ def stack_from(text: str, pid: int) -> Stack:
     lines = blocks[-1].splitlines()
     calls = [found.groups() for found in map(_FRAME.fullmatch, reversed(lines)) if found]
     if not calls:
-        return Stack("process", [], f"process {pid}, which does not answer")
+        return Stack("process", [], f"process {pid}, which does not respond")
     if calls[-1][2] in _WAITING:
-        return Stack("process", [], f"something, in the event loop of process {pid}")
+        return Stack("process", [], f"an awaitable in the event loop of process {pid}")
     for index in range(len(calls) - 1, -1, -1):
         if is_call_of_user_code(calls[index][0], calls[index][2]) and calls[index + 1 :]:
             return Stack("process", [_frame(*call) for call in calls[index + 1 :]])

@@ -218,7 +218,7 @@ def _awaited(frames: list[FrameType], last: Any) -> str:
         asked = frame.f_locals.get("self") if frame.f_code.co_name == "ask" else None
         if isinstance(asked, ActorRef):
             kind = type(frame.f_locals.get("message")).__name__
-            return f"the answer of {_named(asked)} to {kind}"
+            return f"the reply of {_named(asked)} to {kind}"
     if last is None:
         return ""
     kind = type(last).__name__

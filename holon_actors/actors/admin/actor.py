@@ -123,7 +123,9 @@ class Admin(Actor):
         if answer is None:
             # `unhandled` would fail the ask, but clients expect refusals.
             self.system.dead_letter(message, sender, self.ref, UNHANDLED)
-            return Refused("rejected", "TypeError", f"no request: {type(message).__name__}")
+            return Refused(
+                "rejected", "TypeError", f"not an admin request: {type(message).__name__}"
+            )
         return answer
 
     async def _answer_local(self, request: Any) -> Any:
@@ -136,7 +138,9 @@ class Admin(Actor):
         """Reply later with the result of `work`, and handle other requests in the meantime."""
         if self._running >= _RUNNING_MAX:
             work.close()
-            return Refused("busy", "MailboxFull", f"{_RUNNING_MAX} requests are being met already")
+            return Refused(
+                "busy", "MailboxFull", f"{_RUNNING_MAX} requests are already in flight; retry later"
+            )
         self._running += 1
         self.system._start_task(self._answer(self.defer_reply(), work))
         return None
@@ -162,7 +166,9 @@ class Admin(Actor):
             return not_found(path)
         traces = self._tracer.traces
         if len(traces) >= _TRACES_MAX:
-            return Refused("busy", "MailboxFull", f"{_TRACES_MAX} traces are going on already")
+            return Refused(
+                "busy", "MailboxFull", f"{_TRACES_MAX} traces are already running; stop one first"
+            )
         if not traces:
             self.schedule(_SWEEP_S, _Sweep())
         self._trace_number += 1
@@ -173,7 +179,7 @@ class Admin(Actor):
     def _with_trace(self, number: int, *, end: bool) -> Any:
         trace = next((trace for trace in self._tracer.traces if trace.number == number), None)
         if trace is None:
-            return Refused("not-found", "LookupError", f"trace {number} is over")
+            return Refused("not-found", "LookupError", f"trace {number} has stopped")
         if not end:
             return self._tracer.read(trace)
         self._tracer.end(trace)

@@ -27,7 +27,7 @@ def _framed(value: Any) -> bytes:
 def _length(head: bytes) -> int:
     length: int = _LENGTH.unpack(head)[0]
     if length > _FRAME_MAX:
-        raise CodecError(f"a frame of {length} bytes, where {_FRAME_MAX} are allowed")
+        raise CodecError(f"a frame of {length} bytes exceeds the limit of {_FRAME_MAX}")
     return length
 
 

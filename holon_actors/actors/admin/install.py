@@ -39,5 +39,5 @@ def admin_of(system: ActorSystem) -> ActorRef[Any]:
     if admin is not None:
         return admin
     if system.attach is False:  # other nodes could reach the actor, too
-        raise ConfigError(f"{system.name} has attach=False, which keeps everybody out")
+        raise ConfigError(f"{system.name} has attach=False, so no client can attach to it")
     return system._spawn_own(Admin, False, name="admin")

@@ -77,11 +77,13 @@ def _is_our_own(runtime: str) -> bool:
 def _check(folder: Path) -> None:
     status = folder.lstat()
     if not stat.S_ISDIR(status.st_mode):
-        raise RuntimeFolderRefused(str(folder), "is not a folder")
+        raise RuntimeFolderRefused(str(folder), "is not a directory")
     if status.st_uid != os.getuid():
-        raise RuntimeFolderRefused(str(folder), f"belongs to user {status.st_uid}, not to us")
+        raise RuntimeFolderRefused(
+            str(folder), f"belongs to user {status.st_uid}, not to this user"
+        )
     if stat.S_IMODE(status.st_mode) & 0o077:
-        raise RuntimeFolderRefused(str(folder), "is open to others: chmod 700 it")
+        raise RuntimeFolderRefused(str(folder), "is accessible to other users: run chmod 700 on it")
 
 
 class Place:

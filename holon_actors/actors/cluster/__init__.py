@@ -2,12 +2,12 @@
 
 The library has two failure detectors:
 
-- Links: `remote/session.py` ends the session with a silent peer, on the evidence of one node.
+- Links: `remote/session.py` closes the session with a silent peer, on the evidence of one node.
   Watchers of the peer's actors are then notified.
-- Membership: `cluster/detector.py` probes members and accuses a member that does not answer. Only a
-  majority declares a member down.
+- Membership: `cluster/detector.py` probes members and accuses a member that does not respond. Only
+  a majority declares a member down.
 
-`local_health.py` is about the node itself: how far the node can trust its own probes.
+A local health score (Lifeguard) tracks how far the node can trust its own probes.
 """
 
 from holon_actors.actors.cluster.cluster import Cluster

@@ -51,9 +51,9 @@ class Cluster:
     """The cluster membership of one system.
 
     The system is the only member until it joins another node, or another node joins it. A member
-    that does not answer becomes `suspect` within about two heartbeats. It becomes `down` some
-    heartbeats later if a majority of all members has tried in vain to reach it, and stays suspect
-    without a majority. Changes are published on `system.events` as `MemberEvent`.
+    that does not respond becomes `suspect` within about two heartbeats. It becomes `down` some
+    heartbeats later if a majority of all members has failed to reach it, and stays suspect without
+    a majority. Changes are published on `system.events` as `MemberEvent`.
     """
 
     def __init__(self, system: ActorSystem) -> None:
@@ -101,17 +101,17 @@ class Cluster:
         """Join the cluster of the node at `endpoint`, the seed.
 
         Any member can be the seed, and the seed may start later than the call. `timeout` is in
-        seconds. A second join, or a join to this node itself, changes nothing. A node that had
-        left returns as a new incarnation. Raises `ClusterUnreachable` if the seed does not answer
-        in time, `ConfigError` if this system does not listen, and `InvalidAddress` if `endpoint`
-        is no endpoint.
+        seconds. A second join, or a join to this node itself, changes nothing. A node that had left
+        rejoins as a new incarnation. Raises `ClusterUnreachable` if the seed does not respond in
+        time, `ConfigError` if this system does not listen, and `InvalidAddress` if `endpoint` is
+        not a valid endpoint.
         """
         self._system._bind()
         await self._on_loop(self._join(endpoint, timeout))
 
     async def leave(self, timeout: float = 5.0) -> None:
         """Leave the cluster, and wait at most `timeout` seconds until some members have
-        acknowledged it. A system that shuts down leaves by itself. Raises `ConfigError` if this
+        acknowledged it. A system that shuts down leaves automatically. Raises `ConfigError` if this
         system does not listen.
         """
         self._system._bind()
@@ -122,7 +122,7 @@ class Cluster:
 
         `member` is a `Member`, or the name or address of a member. Use this where the cluster
         cannot decide: a minority never declares a majority down. A member that is alive learns of
-        the decision, publishes `SelfDown` and returns as a new incarnation. Raises `UnknownMember`
+        the decision, publishes `SelfDown` and rejoins as a new incarnation. Raises `UnknownMember`
         if `member` matches no member or several, and `ConfigError` for this node (use `leave`) or
         if this system does not listen.
         """
@@ -150,7 +150,7 @@ class Cluster:
         core = self._listening("down")
         address = self._find(member)
         if address == core.me.address:
-            raise ConfigError("cluster.down: this node itself; use leave()")
+            raise ConfigError("cluster.down: a node cannot declare itself down; use leave()")
         self._apply(core.down(address, self._system.clock()))
 
     def _find(self, member: Member | str) -> str:
@@ -171,7 +171,7 @@ class Cluster:
     def _listening(self, verb: str) -> Swim:
         if self._core is None:
             raise ConfigError(
-                f"cluster.{verb}: {self._system.name} does not listen, so that others could not "
+                f"cluster.{verb}: {self._system.name} does not listen, so other nodes cannot "
                 'reach it; give it an endpoint, such as ActorSystem(bind="tcp://127.0.0.1:0")'
             )
         return self._core
@@ -182,7 +182,7 @@ class Cluster:
         if seed == core.me.address:
             return
         peer = named_peer(url)
-        reason = "no answer"
+        reason = "no response"
         try:
             async with asyncio.timeout(timeout):
                 while True:

@@ -15,13 +15,13 @@ class ClusterError(ActorError):
 
 @wire_named("holon_actors.actors.cluster.errors.ClusterUnreachable")
 class ClusterUnreachable(ClusterError, ConnectionError):
-    """The seed did not answer in time.
+    """The seed did not respond in time.
 
     Try another seed, or check that the seed runs and accepts this node. `seed` is the endpoint,
-    `timeout_s` the time limit in seconds, and `reason` the last failure.
+    `timeout_s` the timeout in seconds, and `reason` the last failure.
     """
 
-    def __init__(self, seed: str, timeout_s: float, reason: str = "no answer") -> None:
+    def __init__(self, seed: str, timeout_s: float, reason: str = "no response") -> None:
         super().__init__(f"no cluster at {seed}: {reason} within {timeout_s:g} s")
         self.seed = seed
         self.timeout_s = timeout_s

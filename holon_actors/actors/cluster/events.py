@@ -31,28 +31,28 @@ class MemberEvent(ActorEvent):
 
 @wire_named("holon_actors.actors.cluster.events.MemberJoined")
 class MemberJoined(MemberEvent):
-    """A node has joined, or has returned as a new incarnation."""
+    """A node has joined, or has rejoined as a new incarnation."""
 
     __slots__ = ()
 
 
 @wire_named("holon_actors.actors.cluster.events.MemberSuspected")
 class MemberSuspected(MemberEvent):
-    """At least one node got no answer from a member. The member may still be alive."""
+    """At least one node got no response from a member. The member may still be alive."""
 
     __slots__ = ()
 
 
 @wire_named("holon_actors.actors.cluster.events.MemberRecovered")
 class MemberRecovered(MemberEvent):
-    """A suspect has answered and is alive again."""
+    """A suspect has responded and is alive again."""
 
     __slots__ = ()
 
 
 @wire_named("holon_actors.actors.cluster.events.MemberLeft")
 class MemberLeft(MemberEvent):
-    """A member has left by itself. The node may return as a new incarnation."""
+    """A member has left gracefully. The node may rejoin as a new incarnation."""
 
     __slots__ = ()
 
@@ -69,8 +69,8 @@ class SelfDown(MemberEvent):
     """The cluster has declared this node down although the node is alive.
 
     The node was cut off for too long, or a program called `Cluster.down`. Other members may have
-    reassigned the work of this node. The node returns as a new incarnation; a program that must
-    not return shuts its system down.
+    reassigned the work of this node. The node rejoins as a new incarnation; if it must not rejoin,
+    shut its system down.
     """
 
     __slots__ = ()

@@ -42,22 +42,23 @@ class SwimSettings:
     def __post_init__(self) -> None:
         for name, value in vars(self).items():
             if not value > 0:
-                raise ConfigError(f"SwimSettings({name}={value}): more than 0")
+                raise ConfigError(f"SwimSettings({name}={value}): must be more than 0")
         if self.ping_timeout_s >= self.probe_interval_s:
             raise ConfigError(
-                f"SwimSettings(ping_timeout_s={self.ping_timeout_s}): less than "
-                f"probe_interval_s={self.probe_interval_s}, or helpers could not be asked"
+                f"SwimSettings(ping_timeout_s={self.ping_timeout_s}): must be less than "
+                f"probe_interval_s={self.probe_interval_s}, to leave time for indirect probes"
             )
         if self.suspicion_max_factor < 1:
             raise ConfigError(
-                f"SwimSettings(suspicion_max_factor={self.suspicion_max_factor}): at least 1"
+                f"SwimSettings(suspicion_max_factor={self.suspicion_max_factor}): "
+                "must be at least 1"
             )
 
     @classmethod
     def of(cls, heartbeat_s: float) -> SwimSettings:
         """Return the defaults, which are for a heartbeat of 1 s, scaled to `heartbeat_s`."""
         if not heartbeat_s > 0:
-            raise ConfigError(f"heartbeat={heartbeat_s}: more than 0")
+            raise ConfigError(f"heartbeat={heartbeat_s}: must be more than 0")
         base = cls()
         scaled = {
             name: value * heartbeat_s for name, value in vars(base).items() if name.endswith("_s")

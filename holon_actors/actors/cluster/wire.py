@@ -110,7 +110,7 @@ def _unpack(source: str, plain: object, most: int, versions: Sequence[object]) -
     member_records = tuple(_unpack_record(item, most) for item in _list(records, 1, most))
     _check(member_records[0].address == source, "the first record is not the sender's")
     checks = [_FIELDS[field.name] for field in fields(kind) if field.name != "records"]
-    _check(len(rest) == len(checks), f"{kind.__name__} has {len(checks)} fields")
+    _check(len(rest) == len(checks), f"{kind.__name__} must have {len(checks)} fields")
     names = (field.name for field in fields(kind) if field.name != "records")
     given = {name: check(value) for name, check, value in zip(names, checks, rest, strict=True)}
     return kind(**given, records=_with_versions(member_records, versions))
@@ -151,11 +151,16 @@ def _unpack_vote(plain: object) -> Vote:
 
 def _check_form(record: MemberRecord) -> None:
     accusers = [vote.accuser for vote in record.votes]
-    _check(_ascending(record.witnesses) and _ascending(accusers), "not sorted, or repeated")
-    _check(bool(accusers) == (record.state == "suspect"), "votes are for suspects")
-    _check(not (record.voter and record.witnesses), "a voter needs no witnesses")
+    _check(
+        _ascending(record.witnesses) and _ascending(accusers),
+        "witnesses or votes are unsorted or repeated",
+    )
+    _check(
+        bool(accusers) == (record.state == "suspect"), "a suspect must have votes, and others none"
+    )
+    _check(not (record.voter and record.witnesses), "a voter must not have witnesses")
     if not record.present:
-        _check(record == record.ended(record.state), "the end of a member has nothing to add")
+        _check(record == record.ended(record.state), "a final record has extra data")
 
 
 def _ascending(items: Sequence[str]) -> bool:
@@ -169,19 +174,19 @@ def _check(condition: bool, reason: str) -> None:
 
 def _list(value: object, least: int, most: int) -> Sequence[Any]:
     if not isinstance(value, list | tuple) or not least <= len(value) <= most:
-        raise _Unfit(f"expected a list of {least} to {most}")
+        raise _Unfit(f"expected a list of {least} to {most} items")
     return value
 
 
 def _number(value: object, most: int = NUMBER_MAX) -> int:
     if type(value) is not int or not 0 <= value <= most:
-        raise _Unfit(f"expected a number up to {most}")
+        raise _Unfit(f"expected an integer from 0 to {most}")
     return value
 
 
 def _text(value: object) -> str:
     if not isinstance(value, str) or not _ENDPOINT.fullmatch(value):
-        raise _Unfit(f"expected up to {_TEXT_MAX} characters of an address")
+        raise _Unfit(f"expected an address of up to {_TEXT_MAX} characters")
     return value
 
 

@@ -72,9 +72,9 @@ class KernelLog:
 
     def class_answered(self, cell: Cell, cls: type, message: object) -> None:
         """Log an answer that is a message class, in place of an instance."""
-        if self._admit("classes sent as answers", logging.WARNING):
+        if self._admit("classes sent as replies", logging.WARNING):
             _logger.warning(
-                "%s answered %s with the class %s; to answer with an instance, return %s(...)",
+                "%s replied to %s with the class %s; to reply with an instance, return %s(...)",
                 cell.address,
                 type(message).__name__,
                 cls.__name__,
@@ -85,7 +85,7 @@ class KernelLog:
         if self._admit("messages to another process", logging.WARNING):
             _logger.warning(
                 "dead letter: %s to %s (forked): the actor lives in the process that this one was "
-                "forked from; make an ActorSystem in each worker",
+                "forked from; create an ActorSystem in each worker",
                 type(letter.message).__name__,
                 letter.recipient.address,
             )
@@ -201,5 +201,5 @@ class KernelLog:
     def _log_left_out(self, kind: str, count: int, level: int) -> None:
         if count:
             _logger.log(
-                level, "%s: %d more %s were not logged one by one", self._system, count, kind
+                level, "%s: %d more %s were not logged individually", self._system, count, kind
             )

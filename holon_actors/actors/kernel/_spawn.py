@@ -112,10 +112,10 @@ def _reason_against(cls: Any) -> str:
         return f"spawn({name}): {name} is not derived from Actor; write class {name}(Actor)"
     if hasattr(cls, "_has_started_hook"):
         return (
-            f"spawn({name}(...)): spawn makes the actor itself; write spawn({name}, ...), with the "
-            "arguments of the constructor after the class"
+            f"spawn({name}(...)): spawn creates the actor itself; write spawn({name}, ...), with "
+            "the arguments of the constructor after the class"
         )
-    return f"spawn({name} object): the first argument is a class derived from Actor"
+    return f"spawn({name} object): the first argument must be a class derived from Actor"
 
 
 def _check_limit(parent: Cell) -> None:

@@ -84,7 +84,9 @@ class SystemBase:
         return self._loop
 
     def clock(self) -> float:
-        """Return the time of the event loop's clock in seconds, for durations, not for dates."""
+        """Return the event loop's monotonic time in seconds. Use it for durations, not for
+        dates.
+        """
         return self.loop.time()
 
     def _bind(self) -> None:

@@ -60,11 +60,11 @@ class Actor:
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         """Handle one message. May be `async`.
 
-        The result answers an ask. If it is an awaitable, it is awaited first. `sender` is the actor
-        that sent the message, or None. Signals of the kernel are received here too: `ChildFailed`,
-        `ReceiveTimeout` and `PipeFailed` ahead of messages, `Terminated` after those that came
-        before it. An exception is raised in the caller of an ask, and the parent's supervision
-        decides how this actor goes on.
+        The return value is the reply to an ask. If it is an awaitable, it is awaited first.
+        `sender` is the actor that sent the message, or None. Signals of the kernel are received
+        here too: `ChildFailed`, `ReceiveTimeout` and `PipeFailed` ahead of messages, `Terminated`
+        after those that came before it. An exception is raised in the caller of an ask, and the
+        parent's supervision decides what happens to this actor.
         """
         self.unhandled(message)
 
@@ -72,7 +72,7 @@ class Actor:
         """Called before the first message. May be `async`, and may spawn, watch and schedule."""
 
     def stopped(self) -> Any:
-        """Called last, after the children have ended. May be `async`."""
+        """Called last, after the children have stopped. May be `async`."""
 
     def restarting(self, error: BaseException, message: Any) -> Any:
         """Called on the old instance before a restart, after `error`. `message` is the message that
@@ -104,7 +104,7 @@ class Actor:
 
     @property
     def children(self) -> tuple[ActorRef[Any], ...]:
-        """The living actors spawned by this actor, oldest first."""
+        """The live actors spawned by this actor, oldest first."""
         return tuple((self._cell._children or {}).values())
 
     @property
@@ -114,7 +114,7 @@ class Actor:
 
     @property
     def log(self) -> logging.LoggerAdapter[logging.Logger]:
-        """A logger that begins each line with the path of the actor."""
+        """A logger that prefixes each line with the path of the actor."""
         return _ActorLog(_logger, {"actor": self._cell.path})
 
     # --- messages ---
@@ -138,10 +138,10 @@ class Actor:
         return ref.ask(message, timeout, sender=self._cell)
 
     def ask_blocking(self, ref: ActorRef[Any], message: Any, timeout: float | None = None) -> Any:
-        """Ask another actor, and block the thread until the answer arrives. For actors on threads
+        """Ask another actor, and block the thread until the reply arrives. For actors on threads
         and in processes.
 
-        Raises RuntimeError if the answer needs the event loop that this call would block: for an
+        Raises RuntimeError if the reply needs the event loop that this call would block: for an
         actor on the loop always, and for one in a process if it asks an actor that lives there.
         """
         system = self._cell.system
@@ -150,10 +150,10 @@ class Actor:
         return ref._ask_blocking(message, timeout, self._cell)
 
     def reply(self, message: Any) -> None:
-        """Answer the current message now. An ask returns `message`. For a tell, `message` is sent
+        """Reply to the current message now. An ask returns `message`. For a tell, `message` is sent
         to the sender.
 
-        Raises `AlreadyReplied` if the ask has been answered, `NotInHandler` outside of a handler.
+        Raises `AlreadyReplied` if the ask already has a reply, `NotInHandler` outside of a handler.
         """
         cell = self._cell
         envelope = self._current("reply")
@@ -168,10 +168,11 @@ class Actor:
         DeferredReply(cell, envelope).send(message)
 
     def defer_reply(self) -> DeferredReply:
-        """Return a handle to answer the current message later, by `.send(value)` or `.fail(error)`.
+        """Return a handle to reply to the current message later, by `.send(value)` or
+        `.fail(error)`.
 
-        Raises `AlreadyReplied` if the answer has been given or deferred, `NotInHandler` outside of
-        a handler.
+        Raises `AlreadyReplied` if the reply has been sent or deferred, `NotInHandler` outside of a
+        handler.
         """
         envelope = self._current("defer_reply")
         if envelope[2] is not None:
@@ -180,7 +181,7 @@ class Actor:
 
     def unhandled(self, message: Any) -> None:
         """Reject a message that this actor does not know. The message becomes a dead letter, and an
-        ask that has no answer yet ends with `MessageUnhandled`. Signals are ignored.
+        ask that has no reply yet fails with `MessageUnhandled`. Signals are ignored.
         """
         if isinstance(message, Signal):
             return
@@ -233,7 +234,7 @@ class Actor:
 
     def become(self, handler: Callable[[Any, ActorRef[Any] | None], Any]) -> None:
         """Handle messages with `handler(message, sender)`, from the next message on. `unbecome`
-        returns to the present handler.
+        returns to the current handler.
         """
         cell = self._cell
         cell._uncommon().behaviours.append(cell._handler)
@@ -259,7 +260,7 @@ class Actor:
         supervision: Strategy | None = None,
         **kwargs: Any,
     ) -> ActorRef[Any]:
-        """Make a child, which ends when this actor ends or restarts. See `ActorSystem.spawn`."""
+        """Spawn a child, which stops when this actor stops or restarts. See `ActorSystem.spawn`."""
         cell = self._cell
         options = _spawn.options(name, mailbox, dispatcher, supervision)
         if cell._dispatcher.current is cell and not cell._gate & ELSEWHERE:
@@ -267,7 +268,7 @@ class Actor:
         return cell.system._spawn_below(cell, cls, args, kwargs, options)
 
     def stop(self, *, drain: bool = False) -> None:
-        """End this actor after its current message, or with `drain=True` after the messages that
+        """Stop this actor after its current message, or with `drain=True` after the messages that
         are unread now.
         """
         cell = self._cell
@@ -277,17 +278,19 @@ class Actor:
             cell.stop(drain=drain)
 
     def stop_child(self, ref: ActorRef[Any]) -> None:
-        """End a child. Raises ValueError if `ref` is not a child of this actor."""
+        """Stop a child. Raises ValueError if `ref` is not a child of this actor."""
         if ref not in self.children:
             raise ValueError(f"{ref} is not a child of {self._cell.path}")
         ref.stop()
 
     def watch(self, ref: ActorRef[Any]) -> None:
-        """Receive `Terminated(ref, reason)` when the actor `ref` ends, or now if it has ended."""
+        """Receive `Terminated(ref, reason)` when the actor `ref` terminates, or now if it already
+        has.
+        """
         self._cell.system._on_loop(ref._add_watcher, self._cell)
 
     def unwatch(self, ref: ActorRef[Any]) -> None:
-        """Stop watching. A `Terminated` that is on its way is dropped too."""
+        """Stop watching. A `Terminated` that is in flight is dropped too."""
         self._cell.system._on_loop(ref._remove_watcher, self._cell)
 
     # --- time and outside work ---
@@ -300,18 +303,20 @@ class Actor:
         """
         if delay_s < 0 or (every is not None and every <= 0):
             raise ValueError(
-                f"schedule({delay_s=}, {every=}): the delay is at least 0, every more than 0"
+                f"schedule({delay_s=}, {every=}): delay_s must be at least 0, and every more than 0"
             )
         timer = Timer(self._cell, message, every)
         self._cell.system._on_loop(timer._start, delay_s)
         return timer
 
     def set_receive_timeout(self, timeout_s: float | None) -> None:
-        """Receive `ReceiveTimeout` whenever no message has come for `timeout_s` seconds. None
-        switches this off. Raises ValueError if `timeout_s` is not positive.
+        """Receive `ReceiveTimeout` whenever no message has arrived for `timeout_s` seconds. None
+        disables the timeout. Raises ValueError if `timeout_s` is not positive.
         """
         if timeout_s is not None and timeout_s <= 0:
-            raise ValueError(f"set_receive_timeout({timeout_s}): more than 0 seconds, or None")
+            raise ValueError(
+                f"set_receive_timeout({timeout_s}): must be more than 0 seconds, or None"
+            )
         self._cell.system._on_loop(self._set_receive_timeout, timeout_s)
 
     def _set_receive_timeout(self, timeout_s: float | None) -> None:
@@ -325,11 +330,11 @@ class Actor:
         rare.receive_timeout = ReceiveTimer(self._cell, timeout_s)
 
     def pipe_to_self(self, awaitable: Awaitable[Any]) -> None:
-        """Await something beside the handler, and send the result to this actor. An exception
-        arrives as `PipeFailed(error)`.
+        """Run an awaitable concurrently with the handlers, and send the result to this actor. An
+        exception arrives as `PipeFailed(error)`.
 
-        The awaitable is cancelled when this actor ends or restarts. If the actor has ended already,
-        it is not started.
+        The awaitable is cancelled when this actor stops or restarts. If the actor has already
+        stopped, the awaitable is not started.
         """
         self._cell.system._on_loop(self._start_pipe, awaitable)
 

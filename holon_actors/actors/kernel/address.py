@@ -25,9 +25,11 @@ _ADDRESS = re.compile(
 def check_name(name: str) -> str:
     """Return `name` if it is valid for an actor or system, else raise `InvalidAddress`."""
     if not _SEGMENT.fullmatch(name):
-        raise InvalidAddress(name, "a name has 1 to 255 letters, digits and _.$@+:=- only")
+        raise InvalidAddress(
+            name, "a name must have 1 to 255 characters: letters, digits and _.$@+:=-"
+        )
     if "~" in name:
-        raise InvalidAddress(name, "the character ~ is for the names that the system makes")
+        raise InvalidAddress(name, "the character ~ is reserved for generated names")
     return name
 
 
@@ -47,13 +49,13 @@ class Address:
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """Parse the text that `str(address)` gives. Raises `InvalidAddress`."""
+        """Parse the string that `str(address)` returns. Raises `InvalidAddress`."""
         match = _ADDRESS.fullmatch(text)
         if match is None:
             raise InvalidAddress(text, "expected holon://system[@endpoint]/path[#uid]")
         for segment in match["path"].split("/")[1:]:
             if not _SEGMENT.fullmatch(segment):
-                raise InvalidAddress(text, f"{segment!r} is no segment of a path")
+                raise InvalidAddress(text, f"{segment!r} is not a valid path segment")
         uid = match["uid"]
         return cls(
             match["system"], match["path"], None if uid is None else int(uid), match["endpoint"]

@@ -50,15 +50,15 @@ class DeadLetter(ActorEvent):
 
     `reason` is one of:
 
-    - "stopped", "failed", "killed": the actor has ended in this way.
+    - "stopped", "failed", "killed": the actor has terminated for this reason.
     - "not-found": there is no actor at this address.
-    - "mailbox-full": the bounded mailbox had no room, or dropped the message for a newer one.
+    - "mailbox-full": the bounded mailbox was full, or dropped the message for a newer one.
     - "unhandled": the actor rejected the message by `unhandled`.
     - "codec": the message cannot be encoded for another process or node, or not be decoded there.
-    - "link-full": too much waits to be sent on the link to another node, or on the pipe to the
+    - "link-full": the send buffer is full on the link to another node, or on the pipe to the
       process of the actor.
-    - "unreachable": the other node does not answer.
-    - "node-lost": the link to the other node was lost, and the message may have arrived or not.
+    - "unreachable": the other node is unreachable.
+    - "node-lost": the link to the other node was lost, and the message may or may not have arrived.
     - "forked": this process was forked from the one in which the actor lives.
     """
 
@@ -96,8 +96,8 @@ class ActorRestarted(ActorEvent):
 @wire_named("holon_actors.actors.events.ActorTerminated")
 @dataclass(frozen=True, slots=True)
 class ActorTerminated(ActorEvent):
-    """An actor has ended. `reason` is "stopped", "failed" or "killed". `error` is the failure
-    behind the end, or None.
+    """An actor has terminated. `reason` is "stopped", "failed" or "killed". `error` is the failure
+    that caused it, or None.
     """
 
     ref: ActorRef[Any]
@@ -134,8 +134,8 @@ class MailboxHighWater(ActorEvent):
 @wire_named("holon_actors.actors.events.LateAnswer")
 @dataclass(frozen=True, slots=True)
 class LateAnswer(ActorEvent):
-    """An answer came after its ask had timed out or been cancelled, and was dropped. If the answer
-    came from another node, actor and message are not known any more.
+    """A reply arrived after its ask had timed out or been cancelled, and was dropped. If the reply
+    came from another node, the actor and the message are no longer known.
     """
 
     ref: ActorRef[Any]
@@ -156,12 +156,12 @@ class LinkUp(ActorEvent):
 @wire_named("holon_actors.actors.events.LinkDown")
 @dataclass(frozen=True, slots=True)
 class LinkDown(ActorEvent):
-    """A link to another node has ended, or could not be made. Watchers of actors there have got
-    their `Terminated`.
+    """A link to another node has closed, or could not be opened. Watchers of actors on that node
+    have received their `Terminated`.
 
-    For a node that stays away the event is published once, however often the connection is tried,
-    and again only after a `LinkUp`. `unacknowledged` is the number of messages that may have
-    arrived or not.
+    For a node that stays unreachable, the event is published once, however often the connection is
+    retried, and again only after a `LinkUp`. `unacknowledged` is the number of messages that may or
+    may not have arrived.
     """
 
     node: str
@@ -174,7 +174,7 @@ Listener: TypeAlias = "Callable[[Any], object] | ActorRef[Any]"
 
 
 class Subscription:
-    """The subscription of one listener. `cancel` ends it."""
+    """The subscription of one listener. Call `cancel` to unsubscribe."""
 
     __slots__ = ("_cancelled", "_events", "_listener", "types")
 
@@ -185,7 +185,7 @@ class Subscription:
         self.types = types
 
     def cancel(self) -> None:
-        """End the subscription. May be called twice, and from any thread."""
+        """Cancel the subscription. May be called twice, and from any thread."""
         self._cancelled = True
         self._events._remove(self)
 
@@ -232,11 +232,11 @@ class Events:
 
     def stream(self, *types: type, capacity: int = 1024) -> EventStream:
         """Return an async iterator over events of these classes, from now on. Without classes it
-        gives all events.
+        yields all events.
 
         The iterator keeps the last `capacity` unread events, and counts dropped events in
-        `.dropped`. It ends with the system, at the end of an `async with` block around the
-        iterator, or when it is garbage-collected.
+        `.dropped`. It closes when the system shuts down, at the end of an `async with` block around
+        the iterator, or when it is garbage-collected.
         """
         return EventStream(self, types or (ActorEvent,), capacity)
 
@@ -246,7 +246,7 @@ class Events:
         return bool(self._subscriptions)
 
     def publish(self, event: ActorEvent) -> None:
-        """Give an event to all its subscribers."""
+        """Deliver an event to all its subscribers."""
         if not self._subscriptions:
             return
         if not self._system._dispatcher.on_loop:
@@ -298,7 +298,7 @@ class _StreamListener:
 
 
 class EventStream:
-    """An async iterator over events, made by `Events.stream`."""
+    """An async iterator over events, returned by `Events.stream`."""
 
     def __init__(self, events: Events, types: tuple[type, ...], capacity: int) -> None:
         self._unread: deque[ActorEvent] = deque(maxlen=capacity)
@@ -319,7 +319,7 @@ class EventStream:
             self._waiter.set_result(None)
 
     def close(self) -> None:
-        """End the stream. Events that are unread can still be read."""
+        """Close the stream. Unread events can still be read."""
         self._closed = True
         self._subscription.cancel()
         self._wake()

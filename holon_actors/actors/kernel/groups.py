@@ -30,7 +30,7 @@ class GroupJoined:
 
 @message(name="holon_actors.actors.groups.GroupLeft", aliases=("holon.GroupLeft",))
 class GroupLeft:
-    """Sent to the subscribers of a group: `ref` has left the group, or has ended."""
+    """Sent to the subscribers of a group: `ref` has left the group, or has terminated."""
 
     group: str
     ref: ActorRef[Any]
@@ -55,11 +55,11 @@ class Groups:
         self._remote = _RemoteMembers(self)
 
     def join(self, name: str, ref: ActorRef[Any]) -> None:
-        """Make `ref` a member. Does nothing if it is a member, or has ended."""
+        """Make `ref` a member. Does nothing if it is a member, or has terminated."""
         self._system._on_loop(self._join, name, ref)
 
     def leave(self, name: str, ref: ActorRef[Any]) -> None:
-        """Remove `ref` from the members. Does nothing if it is no member."""
+        """Remove `ref` from the members. Does nothing if it is not a member."""
         self._system._on_loop(self._leave, name, ref)
 
     def members(self, name: str) -> list[ActorRef[Any]]:
@@ -72,13 +72,13 @@ class Groups:
         return sorted(name for name, group in tuple(self._groups.items()) if group.members)
 
     def subscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        """Send `ref` a `GroupJoined` for each present and future member, and a `GroupLeft` when a
+        """Send `ref` a `GroupJoined` for each current and future member, and a `GroupLeft` when a
         member leaves.
         """
         self._system._on_loop(self._subscribe, name, ref)
 
     def unsubscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        """End a subscription. Does nothing if there is none."""
+        """Cancel a subscription. Does nothing if there is none."""
         self._system._on_loop(self._unsubscribe, name, ref)
 
     def _join(self, name: str, ref: ActorRef[Any]) -> None:

@@ -128,16 +128,16 @@ class QueueBase:
 class Unbounded:
     """A mailbox without limit.
 
-    A `MailboxHighWater` event and a warning are given when more than `high_water` messages are
-    unread, and again each time the number has doubled. This starts anew after the number has fallen
-    below half of `high_water`.
+    The system publishes `MailboxHighWater` and logs a warning when more than `high_water` messages
+    are unread, and again each time the number has doubled. The threshold resets after the number
+    has fallen below half of `high_water`.
     """
 
     high_water: int = 10_000
 
     def __post_init__(self) -> None:
         if self.high_water < 1:
-            raise ConfigError(f"Unbounded(high_water={self.high_water}): at least 1")
+            raise ConfigError(f"Unbounded(high_water={self.high_water}): must be at least 1")
 
 
 @wire_named("holon_actors.actors.mailbox.Bounded")
@@ -145,13 +145,13 @@ class Unbounded:
 class Bounded:
     """A mailbox for at most `capacity` unread messages.
 
-    `overflow` says what happens to a message when the mailbox is full:
+    `overflow` sets what happens to a message when the mailbox is full:
 
     - "fail": `tell` makes it a dead letter, `ask` raises `MailboxFull`, `send` waits for room.
     - "drop-new": the new message becomes a dead letter.
     - "drop-old": the oldest unread message becomes a dead letter, and the new one is accepted.
 
-    A dropped ask ends with `MailboxFull`.
+    A dropped ask fails with `MailboxFull`.
     """
 
     capacity: int
@@ -159,22 +159,23 @@ class Bounded:
 
     def __post_init__(self) -> None:
         if self.capacity < 1:
-            raise ConfigError(f"Bounded({self.capacity}): at least 1")
+            raise ConfigError(f"Bounded({self.capacity}): must be at least 1")
         if self.overflow not in ("fail", "drop-new", "drop-old"):
             raise ConfigError(
-                f'Bounded(overflow={self.overflow!r}): "fail", "drop-new" or "drop-old"'
+                f'Bounded(overflow={self.overflow!r}): must be "fail", "drop-new" or "drop-old"'
             )
 
 
 @wire_named("holon_actors.actors.mailbox.Priority")
 @dataclass(frozen=True)
 class Priority:
-    """A mailbox that hands out the message with the lowest `key(message)` first, and equals in
-    order of arrival.
+    """A mailbox that delivers the message with the lowest `key(message)` first, and messages with
+    equal keys in order of arrival.
 
-    `capacity` is the most unread messages, None for no limit. If it is reached, new messages are
-    treated as by `Bounded(capacity, "fail")`. A message for which `key` raises, or returns a value
-    that does not compare with the others, comes last, and an `ActorFailed` event reports the error.
+    `capacity` is the maximum number of unread messages, None for no limit. If it is reached, new
+    messages are treated as by `Bounded(capacity, "fail")`. A message for which `key` raises, or
+    returns a value that does not compare with the others, comes last, and an `ActorFailed` event
+    reports the error.
     """
 
     key: Callable[[Any], Any]
@@ -182,9 +183,11 @@ class Priority:
 
     def __post_init__(self) -> None:
         if not callable(self.key):
-            raise ConfigError(f"Priority({self.key!r}): a function from message to sort key")
+            raise ConfigError(
+                f"Priority({self.key!r}): must be a function from message to sort key"
+            )
         if self.capacity is not None and self.capacity < 1:
-            raise ConfigError(f"Priority(capacity={self.capacity}): at least 1")
+            raise ConfigError(f"Priority(capacity={self.capacity}): must be at least 1")
 
 
 Mailbox: TypeAlias = Unbounded | Bounded | Priority
@@ -376,4 +379,4 @@ def make_queue(spec: Mailbox, report: KeyReport | None = None) -> Queue:
             return BoundedQueue(spec)
         case Priority():
             return PriorityQueue(spec, report)
-    raise ConfigError(f"mailbox={spec!r}: Unbounded(), Bounded(n) or Priority(key)")
+    raise ConfigError(f"mailbox={spec!r}: must be Unbounded(), Bounded(n) or Priority(key)")

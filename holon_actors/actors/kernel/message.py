@@ -21,7 +21,9 @@ class DeadLetterSuppression:
 
 
 class Request(Generic[R_co]):
-    """Base of messages that are asked. `class Balance(Request[int])` is answered with an int."""
+    """Base of messages that expect a reply. The reply to `class Balance(Request[int])` is an
+    int.
+    """
 
     __slots__ = ()
 

@@ -193,7 +193,7 @@ def spawn_pool(
 ) -> ActorRef[Any]:
     """Make a pool. `ActorSystem.spawn_pool` describes the arguments."""
     if size < 1:
-        raise ConfigError(f"spawn_pool(size={size}): at least 1")
+        raise ConfigError(f"spawn_pool(size={size}): must be at least 1")
     route = make_router(routing, key, system.rng)
     workers = _spawn.Options(mailbox=mailbox, dispatcher=dispatcher)
     pool = _spawn.Options(name=name, supervision=supervision, cell=_PoolCell)

@@ -68,20 +68,20 @@ class ActorRef(Generic[M_contra]):
     async def ask(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Any:
-        """Send a message and return its answer. A `Request[R]` is answered with an `R`.
+        """Send a message and return the reply. The reply to a `Request[R]` is an `R`.
 
         `timeout` is in seconds and defaults to the system's `ask_timeout`. `math.inf` waits without
-        limit. An answer that comes after the ask has ended is dropped and counted.
+        limit. A reply that arrives after a timeout or cancellation is dropped and counted.
 
-        If there is no answer, `ask` raises the exception of the handler, or:
+        If there is no reply, `ask` raises the exception of the handler, or:
 
-        - `ActorStopped`: the actor has ended.
-        - `MailboxFull`: its bounded mailbox had no room.
+        - `ActorStopped`: the actor has terminated.
+        - `MailboxFull`: its bounded mailbox was full.
         - `MessageUnhandled`: the actor does not know such messages.
         - `AskDeadlock`: the actor asked itself.
-        - `AskTimeout`: the time is over.
-        - `NodeUnreachable`: the actor's node does not answer.
-        - `CodecError`: message or answer cannot be sent to another node.
+        - `AskTimeout`: the timeout has expired.
+        - `NodeUnreachable`: the actor's node is unreachable.
+        - `CodecError`: the message or the reply cannot be serialized for another node.
         """
         raise NotImplementedError
 
@@ -104,10 +104,10 @@ class ActorRef(Generic[M_contra]):
     def ask_future(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Future[Any]:
-        """Like `ask`, but return at once, with a future for the answer. For threads that do not run
+        """Like `ask`, but return at once, with a future for the reply. For threads that do not run
         the event loop: the message keeps its place among those that the thread sends.
 
-        Cancelling the future ends the ask. The message may be handled all the same.
+        Cancelling the future cancels the ask. The message may still be handled.
         """
         # Imported here, as it needs the kernel, which needs this module.
         from holon_actors.actors.kernel._thread_asks import ask_in_task  # noqa: PLC0415
@@ -125,17 +125,17 @@ class ActorRef(Generic[M_contra]):
 
     async def send(self, message: M_contra, sender: ActorRef[Any] | None = None) -> None:
         """Put a message into the mailbox, and wait while a bounded mailbox, or the link to another
-        node, is full.
+        node, is full (backpressure).
 
-        For an actor on another node, also wait until that node has accepted the message. Only a
-        loop is faster: after eight sends that follow each other with nothing awaited in between,
-        `send` returns as soon as the node has granted room for the message. `flush` then waits for
-        the acceptance.
+        For an actor on another node, also wait until that node has accepted the message. Sends in a
+        loop are pipelined: after eight sends that follow each other with nothing awaited in
+        between, `send` returns as soon as the node has granted room for the message. `flush` then
+        waits for the acceptance.
 
-        Raises `ActorStopped` if the actor has ended, `NodeUnreachable` if its node does not answer,
-        and `CodecError` if the message cannot be sent there. In a loop, the error may be that of an
-        earlier message. The message of a `send` that raises is not sent, or its fate is unknown
-        (`NodeUnreachable`).
+        Raises `ActorStopped` if the actor has terminated, `NodeUnreachable` if its node is
+        unreachable, and `CodecError` if the message cannot be sent there. In a loop, the error may
+        be that of an earlier message. The message of a `send` that raises is not sent, or its
+        outcome is unknown (`NodeUnreachable`).
         """
         raise NotImplementedError
 
@@ -147,24 +147,24 @@ class ActorRef(Generic[M_contra]):
         """
 
     def stop(self, *, drain: bool = False) -> None:
-        """End the actor after its current message. Unread messages become dead letters.
+        """Stop the actor after its current message. Unread messages become dead letters.
 
         With `drain=True` the actor first handles the messages that were sent before. Later messages
-        become dead letters. Until then another `stop`, or `kill`, still ends it at once.
+        become dead letters. Until then another `stop`, or `kill`, still stops it at once.
         """
         raise NotImplementedError
 
     def kill(self) -> None:
-        """Cancel the current message and end the actor. A handler on a thread cannot be cancelled,
-        so the actor ends without it.
+        """Cancel the current message and terminate the actor. A handler on a thread cannot be
+        cancelled, so the actor terminates without waiting for it.
         """
         raise NotImplementedError
 
     async def wait_stopped(self, timeout: float | None = None) -> str:
-        """Wait until the actor has ended, and return the reason, as `Terminated` has it. Returns at
-        once if it has ended before.
+        """Wait until the actor has terminated, and return the reason, as in `Terminated`. Returns
+        at once if it already has.
 
-        `timeout` is in seconds. Raises `TimeoutError` when the time is over.
+        `timeout` is in seconds. Raises `TimeoutError` when the timeout has expired.
         """
         # Imported here, as watchers need this module.
         from holon_actors.actors.kernel.watchers import wait_stopped  # noqa: PLC0415
@@ -188,7 +188,7 @@ class ActorRef(Generic[M_contra]):
         """Return the number of unread messages, and what the actor is busy with, for
         `AskTimeout`.
         """
-        return 0, "nobody there"
+        return 0, "no such actor"
 
     def __eq__(self, other: object) -> bool:
         return self is other or (isinstance(other, ActorRef) and self.address == other.address)

@@ -15,11 +15,11 @@ __all__ = ["DeferredReply"]
 
 
 class DeferredReply:
-    """A handle to answer one message, once, from `Actor.defer_reply`.
+    """A handle to reply to one message, once, from `Actor.defer_reply`.
 
-    It may be used from another actor, task or thread. If its actor ends first, the ask ends with
-    `ActorStopped`. If the message came by `tell`, `send` sends the value to the sender, and `fail`
-    does nothing.
+    It may be used from another actor, task or thread. If its actor terminates first, the ask fails
+    with `ActorStopped`. If the message came by `tell`, `send` sends the value to the sender, and
+    `fail` does nothing.
     """
 
     __slots__ = ("_cell", "_envelope", "_used")
@@ -34,13 +34,13 @@ class DeferredReply:
             cell.system._on_loop(envelope[2].add_done_callback, self._answered)
 
     def send(self, value: Any) -> None:
-        """Answer with `value`. Raises `AlreadyReplied` if the handle has been used."""
+        """Reply with `value`. Raises `AlreadyReplied` if the handle has been used."""
         self._use()
         self._cell.system._on_loop(self._answer, value, None)
 
     def fail(self, error: BaseException) -> None:
-        """Answer with an exception, which `ask` raises in the caller. Raises `AlreadyReplied` if
-        the handle has been used.
+        """Reply with an exception, which `ask` raises in the caller. Raises `AlreadyReplied` if the
+        handle has been used.
         """
         self._use()
         self._cell.system._on_loop(self._answer, None, error)

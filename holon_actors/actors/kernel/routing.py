@@ -38,7 +38,9 @@ def make_router(routing: str, key: Callable[[Any], Any] | None, rng: RandomSourc
     `key` is missing or not needed.
     """
     if key is not None and routing != "consistent-hash":
-        raise ConfigError(f'spawn_pool(key=..., routing={routing!r}): key is for "consistent-hash"')
+        raise ConfigError(
+            f'spawn_pool(key=..., routing={routing!r}): key is only for "consistent-hash"'
+        )
     match routing:
         case "round-robin":
             return _RoundRobin()
@@ -53,7 +55,7 @@ def make_router(routing: str, key: Callable[[Any], Any] | None, rng: RandomSourc
                 raise ConfigError('spawn_pool(routing="consistent-hash") needs key=')
             return _ConsistentHash(key)
     raise ConfigError(
-        f"spawn_pool(routing={routing!r}): round-robin, least-loaded, random, "
+        f"spawn_pool(routing={routing!r}): must be round-robin, least-loaded, random, "
         "consistent-hash or broadcast"
     )
 

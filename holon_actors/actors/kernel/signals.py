@@ -28,10 +28,10 @@ class Drained(Signal):
 @wire_named("holon_actors.actors.signals.Terminated")
 @dataclass(frozen=True, slots=True)
 class Terminated(Signal):
-    """A watched actor has ended. The signal comes after all messages that this actor has sent.
+    """A watched actor has terminated. The signal comes after all messages that this actor has sent.
 
-    `reason` is "stopped", "failed", "killed", "not-found" (the actor had ended before) or
-    "node-lost" (its node does not answer any more, and the actor may still be running).
+    `reason` is "stopped", "failed", "killed", "not-found" (the actor had already terminated) or
+    "node-lost" (its node is unreachable, and the actor may still be running).
     """
 
     ref: ActorRef[Any]
@@ -41,13 +41,13 @@ class Terminated(Signal):
 @wire_named("holon_actors.actors.signals.ReceiveTimeout")
 @dataclass(frozen=True, slots=True)
 class ReceiveTimeout(Signal):
-    """No message has come for the time given to `set_receive_timeout`."""
+    """No message has arrived for the time given to `set_receive_timeout`."""
 
 
 @wire_named("holon_actors.actors.signals.ChildFailed")
 @dataclass(frozen=True, slots=True)
 class ChildFailed(Signal):
-    """A child has been ended because of `error`, as the supervision decided `Directive.STOP`."""
+    """A child was stopped because of `error`, as the supervision decided `Directive.STOP`."""
 
     ref: ActorRef[Any]
     error: BaseException

@@ -15,7 +15,7 @@ __all__ = ["ActorSnapshot", "SystemStatistics", "take_snapshot"]
 @wire_named("holon_actors.actors.snapshot.SystemStatistics")
 @dataclass(frozen=True, slots=True)
 class SystemStatistics:
-    """Counts since the system was made. The system's own actors are not counted."""
+    """Counts since the system was created. The system's own actors are not counted."""
 
     actors: int
     spawned: int
@@ -31,7 +31,7 @@ class ActorSnapshot:
 
     `state` is "starting", "running", "failed", "restarting" or "stopping". `current_message` is the
     class name of the message that is being handled, and `current_age` the time since its handler
-    began. `oldest_age` is the time for which the oldest unread message has waited. Ages are in
+    started. `oldest_age` is the time for which the oldest unread message has waited. Ages are in
     seconds, and None if there is no such message. `pid` is the process of an actor with
     `dispatcher="process"`, and `supervision` the class of the strategy for an actor's children, or
     None without children.

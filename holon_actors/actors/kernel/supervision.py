@@ -50,8 +50,8 @@ class Backoff:
     """The delay before a restart. Before the n-th restart within the window it is `initial *
     factor**(n-1)` seconds, at most `max`.
 
-    `jitter` is the largest part of the delay that is randomly left out, so that actors which failed
-    together do not restart together. With 0.2 the delay is between 80% and 100%.
+    `jitter` is the largest fraction of the delay that is randomly subtracted, so that actors which
+    failed together do not restart together. With 0.2 the delay is between 80% and 100%.
     """
 
     initial: float = 0.1
@@ -61,11 +61,11 @@ class Backoff:
 
     def __post_init__(self) -> None:
         if not 0 <= self.initial <= self.max:
-            raise ConfigError(f"Backoff(initial={self.initial}): from 0 to max={self.max}")
+            raise ConfigError(f"Backoff(initial={self.initial}): must be from 0 to max={self.max}")
         if self.factor < 1:
-            raise ConfigError(f"Backoff(factor={self.factor}): at least 1")
+            raise ConfigError(f"Backoff(factor={self.factor}): must be at least 1")
         if not 0 <= self.jitter <= 1:
-            raise ConfigError(f"Backoff(jitter={self.jitter}): from 0 to 1")
+            raise ConfigError(f"Backoff(jitter={self.jitter}): must be from 0 to 1")
 
     def delay_s(self, restart: int, rng: UniformSource) -> float:
         """Return the seconds to wait before restart number `restart`, counted from 1."""
@@ -95,10 +95,12 @@ class Strategy:
     def __post_init__(self) -> None:
         if self.max_restarts < 0:
             raise ConfigError(
-                f"{type(self).__name__}(max_restarts={self.max_restarts}): at least 0"
+                f"{type(self).__name__}(max_restarts={self.max_restarts}): must be at least 0"
             )
         if not self.window > 0:
-            raise ConfigError(f"{type(self).__name__}(window={self.window}): more than 0 seconds")
+            raise ConfigError(
+                f"{type(self).__name__}(window={self.window}): must be more than 0 seconds"
+            )
 
     @property
     def counts_per_child(self) -> bool:
@@ -106,9 +108,7 @@ class Strategy:
         return False
 
     def affected(self, children: Sequence[C], failed: C) -> Sequence[C]:
-        """Return the children that restart with `failed`. `children` is in the order of
-        starting.
-        """
+        """Return the children that restart with `failed`. `children` is in start order."""
         raise NotImplementedError
 
 
@@ -181,7 +181,7 @@ def judge(
         error.add_note(f"supervision: decide() raised {broken!r}")
         return FailureDecision(Directive.ESCALATE, past=past)
     if not isinstance(directive, Directive):
-        error.add_note(f"supervision: decide() returned {directive!r}, which is no Directive")
+        error.add_note(f"supervision: decide() returned {directive!r}, which is not a Directive")
         return FailureDecision(Directive.ESCALATE, past=past)
     if directive is not Directive.RESTART:
         return FailureDecision(directive, past=past)

@@ -31,7 +31,7 @@ RestartType: TypeAlias = Literal["permanent", "transient", "temporary"]
 class Child:
     """The specification of a child of a `Supervisor`.
 
-    `restart` says when the child is started again: "permanent" after each end, "transient" only
+    `restart` sets when the child is restarted: "permanent" whenever it terminates, "transient" only
     after a failure, "temporary" never. `shutdown` is the time in seconds that the child has to stop
     before it is killed. The other arguments are those of `ActorSystem.spawn`.
     """
@@ -60,10 +60,10 @@ class Child:
     ) -> None:
         if restart not in ("permanent", "transient", "temporary"):
             raise ConfigError(
-                f'Child(restart={restart!r}): "permanent", "transient" or "temporary"'
+                f'Child(restart={restart!r}): must be "permanent", "transient" or "temporary"'
             )
         if shutdown < 0:
-            raise ConfigError(f"Child(shutdown={shutdown}): at least 0 seconds")
+            raise ConfigError(f"Child(shutdown={shutdown}): must be at least 0 seconds")
         values = {
             "cls": cls,
             "args": args,

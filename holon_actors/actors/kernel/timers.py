@@ -54,12 +54,11 @@ class OneShot:
 
 
 class Timer:
-    """Sends an actor a message after a delay, once or every `every` seconds. Made by
+    """Sends an actor a message after a delay, once or every `every` seconds. Returned by
     `Actor.schedule`.
 
-    After `cancel`, a message that is in the mailbox already is still handled. Delays of a periodic
-    timer do not add up. If it is late by a whole interval or more, the missed messages are left
-    out.
+    After `cancel`, a message that is already in the mailbox is still handled. A periodic timer does
+    not drift. If it is late by a whole interval or more, the missed messages are skipped.
     """
 
     __slots__ = ("_active", "_cell", "_due", "_every_s", "_handle", "_message", "cancelled")

@@ -6,23 +6,24 @@ time and reports when the message is handled, so the death of the process, of wh
 only that message. A restart starts a new process behind the same address.
 
 The two processes communicate over a socket pair, not over ZeroMQ. A socket pair has no name that
-other programs could use, leaves nothing to clean up, ends with either process, and is half as long
-a way for a message.
+other programs could use, leaves nothing to clean up, closes when either process exits, and halves
+the path of a message.
 
 Limits:
 - An actor spawned by a process actor lives in the same process, unless it has one of its own. It
-  ends with it, and is reached from elsewhere by way of it: not while a handler blocks that process.
+  stops with its parent, and messages from elsewhere reach it through the parent's process, so not
+  while a handler blocks that process.
 - `self.system` makes its calls in the system that spawned the actor, and waits for them. Events of
-  actors in the process are published only there, but for dead letters.
+  actors in the process are published only there, except for dead letters.
 - Messages of an actor to itself, including timers and pipes, go through the mailbox and are copied.
-- A stashed message that exceeds the capacity of a bounded mailbox is refused when its handler ends,
-  and not by `stash`.
+- A stashed message that exceeds the capacity of a bounded mailbox is rejected when its handler
+  returns, and not by `stash`.
 
 Bottom up: `pipe` (bytes between the two processes), `rpc` (messages between actors of both),
-`forkserver_process`, `_forkserver_main` and `forkserver` (start and end of processes),
+`forkserver_process`, `_forkserver_main` and `forkserver` (starting and reaping processes),
 `actor_process` (one process, seen from the system), `system_calls` (what the system does for it),
-`proxy` and `cell` (the actor, in its system).
-The program in the actor's process is the package `process_child`.
+`proxy` and `cell` (the actor, in its system). The program in the actor's process is the package
+`process_child`.
 """
 
 from holon_actors.actors.process.errors import ProcessDied, ProcessStartError, UnpicklableActor

@@ -239,7 +239,7 @@ class ActorProcess:
             pass
         self._receive_logs()
         if self.pid is None:
-            self.process_unstarted("the starter process has ended")
+            self.process_unstarted("the fork server has exited")
             return
         short = exit_code == -signal.SIGKILL and self._memory_kills.happened()
         died = ProcessDied(self._cell.address, self.pid, exit_code, short)

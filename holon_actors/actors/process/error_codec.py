@@ -28,7 +28,7 @@ def unpacked_error(data: bytes) -> BaseException:
     try:
         return unpack_error(pickle.loads(data))  # noqa: S301  # from the other process of this program
     except Exception as broken:  # noqa: BLE001  # its class may exist only in the other process
-        return RemoteError("unknown", f"an error that cannot be rebuilt here: {broken!r}", "")
+        return RemoteError("unknown", f"an error that cannot be deserialized here: {broken!r}", "")
 
 
 def _described(error: BaseException) -> RemoteError:
@@ -39,4 +39,4 @@ def _text_of(error: BaseException) -> str:
     try:
         return "".join(traceback.format_exception(error))[-_TRACEBACK_CHARS:]
     except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
-        return f"(its traceback cannot be had: {type(broken).__name__})"
+        return f"(formatting the traceback raised {type(broken).__name__})"

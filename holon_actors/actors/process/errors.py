@@ -17,7 +17,7 @@ class ProcessDied(ActorError, RuntimeError):
 
     `exit_code` is the exit status, `signal` the name of the signal that killed the process, such as
     "SIGSEGV". At least one of the two is None; both are if the cause is unknown. `reason` describes
-    the end, and says if the machine may have been short of memory.
+    the exit, and notes if the machine may have run out of memory.
     """
 
     # Raised by the kernel about another process, so the traceback is of no use.
@@ -32,21 +32,23 @@ class ProcessDied(ActorError, RuntimeError):
         self.signal = _signal_name(-exit_code) if exit_code is not None and killed else None
         self.exit_code = None if killed else exit_code
         if self.signal is not None:
-            perhaps = ", perhaps for want of memory" if memory_short else ""
+            perhaps = ", possibly out of memory" if memory_short else ""
             self.reason = f"killed by {self.signal}{perhaps}"
         elif exit_code is not None:
             self.reason = f"exit status {exit_code}"
         else:
-            self.reason = "unknown end"
+            self.reason = "unknown cause"
         super().__init__(f"the process {pid} of {address} has died: {self.reason}")
 
 
 @wire_named("holon_actors.actors.process.errors.ProcessStartError")
 class ProcessStartError(ActorError, RuntimeError):
-    """The process of an actor did not get as far as the actor's constructor. Act on `reason`."""
+    """The process of an actor failed before the actor's constructor ran. `reason` gives the
+    cause.
+    """
 
     def __init__(self, address: object, reason: str) -> None:
-        super().__init__(f"{address} has no process: {reason}")
+        super().__init__(f"{address} could not start its process: {reason}")
         self.address = address
         self.reason = reason
 

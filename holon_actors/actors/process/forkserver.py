@@ -53,7 +53,7 @@ class ForkServer:
     def __init__(self, loop: asyncio.AbstractEventLoop, lost: Callable[[ForkServer], None]) -> None:
         """`lost` is called when the fork server ends unexpectedly. Raises `OSError`."""
         if os.name != "posix":
-            raise OSError("it takes a POSIX system")
+            raise OSError("process actors need a POSIX system")
         ours, theirs = socket.socketpair()
         self._loop = loop
         self._lost = lost

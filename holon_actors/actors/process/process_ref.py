@@ -126,4 +126,4 @@ class ProcessRef(ActorRef[Any]):
             rpc.watches.remove(self, watcher)
 
     def _status(self) -> tuple[int, str]:
-        return 0, "in another process" if self.is_alive else "its process is gone"
+        return 0, "in another process" if self.is_alive else "its process has exited"

@@ -53,5 +53,5 @@ class DecompressionTable(Generic[T]):
         `RemoteProtocolError`.
         """
         if not 0 < number <= self._capacity:
-            raise RemoteProtocolError(f"gave the number {number} to a name")
+            raise RemoteProtocolError(f"invalid number {number} for a compressed address")
         self.meanings[number] = meaning

@@ -40,10 +40,14 @@ class Admission:
             return objection
         settings = self._node.settings
         if len(self._links) >= settings.links_max:
-            return "as many links as there may be"
+            return "too many links (links_max)"
         conversations = self._node.conversations()
         opening = sum(c.session.phase is Phase.OPENING and not c.dialling for c in conversations)
-        return "too many first words at a time" if opening >= settings.openings_max else None
+        return (
+            "too many handshakes in progress (openings_max)"
+            if opening >= settings.openings_max
+            else None
+        )
 
     def _conflict(self, greeting: Greeting, user: str | None) -> str | None:
         """Return the reason why the greeting contradicts the state of this node and its links, or
@@ -57,7 +61,7 @@ class Admission:
         peer = None if link is None else link.peer
         # With keys in use, a node cannot replace another user's node by claiming its endpoint.
         if user is not None and peer is not None and peer.name != greeting.name:
-            return f"{endpoint} is the system {peer.name}, which is connected"
+            return f"{endpoint} is the system {peer.name}, which is already connected"
         return None
 
 
@@ -66,11 +70,11 @@ def _contradiction(greeting: Greeting, user: str | None) -> str | None:
     the owner of the key.
     """
     if user is not None and user != greeting.name:
-        return f"the key is that of {user}, the name is {greeting.name}"
+        return f"the key belongs to {user}, but the node's name is {greeting.name}"
     try:
         check_name(greeting.name)
         address = Address.parse(f"holon://{greeting.name}@{greeting.endpoint}/user")
     except InvalidAddress as error:
         return str(error)
     same = address.endpoint == greeting.endpoint
-    return None if same else f"{greeting.endpoint!r} is no endpoint"
+    return None if same else f"{greeting.endpoint!r} is not a valid endpoint"

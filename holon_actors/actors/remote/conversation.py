@@ -349,7 +349,7 @@ class Conversation:
             return 0, f"link lost: {self.reason}"
         if session.phase is Phase.OPENING:
             return session.held[0], "link not up yet"
-        return session.held[0], f"link up, heard {session.silent_s(self.clock()):.3g} s ago"
+        return session.held[0], f"link up, last packet {session.silent_s(self.clock()):.3g} s ago"
 
     # --- the end ---
 

@@ -155,13 +155,13 @@ class Datagrams:
         while at < len(body):
             start = at + _SIZES.size
             if start > len(body):
-                raise RemoteProtocolError("a datagram that ends early")
+                raise RemoteProtocolError("a truncated datagram")
             names_size, size = _SIZES.unpack_from(body, at)
             at = start + names_size + size
             if at > len(body):
-                raise RemoteProtocolError("a datagram that ends early")
+                raise RemoteProtocolError("a truncated datagram")
             if names_size > _NAMES_BYTES:
-                raise RemoteProtocolError("a datagram with names that are too long")
+                raise RemoteProtocolError("a datagram with addresses that are too long")
             names = bytes(body[start : start + names_size])
             to, sender = self._ends.get(names) or self._learn(names)
             cell = to.now() if type(to) is PathRef else to
@@ -176,7 +176,7 @@ class Datagrams:
             to, _, sender = names.decode().partition(" ")
             ends = addresses.here(to), addresses.resolve(sender)
         except (UnicodeDecodeError, InvalidAddress) as error:
-            raise RemoteProtocolError(f"a datagram with names that are none: {error}") from error
+            raise RemoteProtocolError(f"a datagram with invalid addresses: {error}") from error
         if len(self._ends) >= self._conversation.node.settings.names_max:
             self._ends.clear()
         self._ends[names] = ends

@@ -81,7 +81,7 @@ def findable_endpoint(url: str) -> str:
     """
     endpoint = checked_endpoint(url)
     if endpoint.endswith(":0") and scheme_of(endpoint) == "tcp":
-        raise InvalidAddress(url, "port 0 is any port, so nobody would find it")
+        raise InvalidAddress(url, "other nodes cannot connect to port 0; give the real port")
     return endpoint
 
 

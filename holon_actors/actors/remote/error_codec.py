@@ -42,11 +42,11 @@ _BUILTINS = frozenset(
 def register_error(cls: E) -> E:
     """Let an exception class keep its type between nodes that both know it.
 
-    Its `args` and attributes are sent as far as they are plain values, texts, numbers and
-    addresses. Usable as a decorator. Raises `ConfigError` if `cls` is not an exception class.
+    Its `args` and attributes are sent if they are plain values, strings, numbers and addresses.
+    Usable as a decorator. Raises `ConfigError` if `cls` is not an exception class.
     """
     if not issubclass(cls, Exception):
-        raise ConfigError(f"register_error({cls!r}): a subclass of Exception")
+        raise ConfigError(f"register_error({cls!r}): must be a subclass of Exception")
     cls.__holon_error__ = True  # type: ignore[attr-defined]
     return cls
 
@@ -83,7 +83,7 @@ def rebuild(value: Any) -> BaseException:
     try:
         name, type_name, text, args, facts, trace = value
     except (TypeError, ValueError):
-        return RemoteError("unknown", f"an error that cannot be read: {value!r:.200}", "")
+        return RemoteError("unknown", f"an error that cannot be decoded: {value!r:.200}", "")
     cls = _find(name) if isinstance(name, str) else None
     if cls is None or not isinstance(args, list) or not isinstance(facts, dict):
         return RemoteError(str(type_name), str(text), str(trace))
@@ -154,4 +154,4 @@ def _text(value: object) -> str:
     try:
         return _clean(str(value)[:_TEXT_CHARS])
     except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
-        return f"(its text cannot be had: {type(broken).__name__})"
+        return f"(str() of the error raised {type(broken).__name__})"

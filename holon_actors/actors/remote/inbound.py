@@ -99,7 +99,7 @@ class Inbound:
                         return
                     continue
             except _MISSHAPEN as error:
-                raise RemoteProtocolError(f"an envelope that means nothing: {error!r}") from error
+                raise RemoteProtocolError(f"an invalid envelope: {error!r}") from error
             try:
                 message = value(class_id, payload, buffers)
             except CodecError as error:
@@ -180,7 +180,7 @@ class Inbound:
     def _flush(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, pipeline, number, class_id, payload = item
         if type(pipeline) is not int:
-            raise RemoteProtocolError(f"a flush of {pipeline!r}")
+            raise RemoteProtocolError(f"a flush of the invalid pipeline {pipeline!r}")
         ref = self._targets[target]
         _, asker = self._begin(ref, number, None, class_id, payload, buffers)
         if asker is not None:
@@ -197,7 +197,7 @@ class Inbound:
     ) -> tuple[Any, AskerProxy | None]:
         conversation = self._conversation
         if type(number) is not int or number in conversation.askers:
-            raise RemoteProtocolError(f"ask {number!r} a second time")
+            raise RemoteProtocolError(f"duplicate ask {number!r}")
         try:
             message = self._value(class_id, payload, buffers)
         except CodecError as error:
@@ -263,7 +263,7 @@ class Inbound:
         _, number, text, _, _ = item
         conversation = self._conversation
         if not (type(number) is int and type(text) is str and len(text) <= 4_096):
-            raise RemoteProtocolError("a name that is none")
+            raise RemoteProtocolError("an invalid name")
         addresses = conversation.node.addresses
         try:
             if text.startswith("/"):
@@ -272,7 +272,7 @@ class Inbound:
             else:
                 conversation.sources.learn(number, addresses.resolve(text))
         except InvalidAddress as error:
-            raise RemoteProtocolError(f"an address that is none: {error}") from error
+            raise RemoteProtocolError(f"an invalid address: {error}") from error
 
     # --- orders of the peer ---
 

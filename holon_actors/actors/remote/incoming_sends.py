@@ -84,7 +84,7 @@ class IncomingSends:
 
         if type(ref) is PendingSends:
             if len(ref) >= self._conversation.node.settings.served_asks_max:
-                raise RemoteProtocolError("more messages sent ahead than there was room for")
+                raise RemoteProtocolError("more pipelined messages than the granted window")
             ref.add(message, sender, done)
         elif not _has_mailbox(actor):
             actor.system._start_now(send_to(actor, message, sender, done))

@@ -61,5 +61,5 @@ class Link:
         if peer is not None and name not in ("", peer.name):
             return f"{self.endpoint} is the system {peer.name}, not {name}"
         if peer is None and self.dialled is not None and name and self.expected not in ("", name):
-            return f"{self.endpoint} is being called as the system {self.expected}, not {name}"
+            return f"{self.endpoint} is being dialled as the system {self.expected}, not {name}"
         return None

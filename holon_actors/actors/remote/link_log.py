@@ -60,25 +60,35 @@ class LinkLog:
 
     def unused(self, channel: str, reason: str) -> None:
         """Log the end of a channel that no conversation uses, as after the BYE of a peer."""
-        text = "%s: let go of %s: %s"
+        text = "%s: released %s: %s"
         self._tell(logging.INFO, "unused channels", text, self._system, channel, reason)
 
     def refused(self, channel: str, reason: str) -> None:
         """Log that a node was refused a link."""
-        self._tell(logging.WARNING, "refusals", "%s: refused %s: %s", self._system, channel, reason)
+        self._tell(
+            logging.WARNING, "rejected links", "%s: rejected %s: %s", self._system, channel, reason
+        )
 
     def unread(self, ref: ActorRef[Any], error: Exception) -> None:
         """Log that a message cannot be decoded here."""
-        self._tell(logging.WARNING, "unread messages", "a message to %s: %s", ref.address, error)
+        self._tell(
+            logging.WARNING,
+            "undecodable messages",
+            "cannot decode a message to %s: %s",
+            ref.address,
+            error,
+        )
 
     def unsent(self, ref: ActorRef[Any], message: Any, error: Exception) -> None:
         """Log that a message cannot be encoded."""
         kind = type(message).__name__
-        self._tell(logging.WARNING, "unsent messages", "%s to %s: %s", kind, ref.address, error)
+        self._tell(
+            logging.WARNING, "unsent messages", "cannot send %s to %s: %s", kind, ref.address, error
+        )
 
     def unflushed(self, timeout_s: float) -> None:
         """Log that messages were still unacknowledged when the shutdown timed out."""
-        text = "%s: not all that was told had been acknowledged within %.3g s"
+        text = "%s: some messages were still unacknowledged after %.3g s"
         self._tell(logging.WARNING, "shutdowns", text, self._system, timeout_s)
 
     def _tell(self, level: int, kind: str, text: str, *facts: Any) -> None:

@@ -92,7 +92,7 @@ class Node:
             async with asyncio.timeout(limit_s):
                 peer = await conversation.wait_up(address)
         except TimeoutError:
-            raise NodeUnreachable(address, f"no answer within {limit_s:g} s") from None
+            raise NodeUnreachable(address, f"no response within {limit_s:g} s") from None
         return Peer(peer.name, peer.endpoint, peer.incarnation)
 
     def known(self, endpoint: str) -> Conversation | None:
@@ -128,7 +128,7 @@ class Node:
         endpoint = address.endpoint
         assert endpoint is not None
         if self._closed:
-            raise NodeUnreachable(address, "the system here is shutting down")
+            raise NodeUnreachable(address, "the local system is shutting down")
         link = self._links.get(endpoint)
         if link is not None:
             objection = link.objection(address.system)
@@ -203,7 +203,7 @@ class Node:
             link.candidate, old = None, link.current
             link.current = conversation
             if old is not None:
-                old.session.abort("its node has begun anew")
+                old.session.abort("its node has restarted or reconnected")
                 self.pump(old)
                 link.current = conversation
         peer = conversation.session.peer

@@ -322,7 +322,7 @@ class Outbound:
             self.room = 0  # until some bytes are acknowledged
             self.overfull = size >= _ANSWERS * settings.buffer_bytes
         if messages > _MOST * settings.buffer_messages or size > _MOST * settings.buffer_bytes:
-            self._session.abort("the peer acknowledges too little of what it is sent")
+            self._session.abort("the send buffer is full: the peer acknowledges too slowly")
 
     @property
     def has_unsent(self) -> bool:

@@ -129,7 +129,7 @@ class PacketReceiver:
         try:
             conversation.datagrams.received(packet)
         except RemoteProtocolError as error:
-            session.abort(f"broke the rules: {error}")
+            session.abort(f"protocol violation: {error}")
             self._node.pump(conversation)
 
     def _take(self, conversation: Conversation, channel: Channel, packet: Packet) -> None:
@@ -152,7 +152,7 @@ class PacketReceiver:
                     break
                 inbound.packet(delivered)
         except (RemoteProtocolError, CodecError) as error:
-            session.abort(f"broke the rules: {error}")
+            session.abort(f"protocol violation: {error}")
         finally:
             if inbound is not None and inbound.replies:
                 # Before sending, so that messages of the resumed tasks are sent along.

@@ -114,7 +114,7 @@ class Greeting:
         if protocol != PROTOCOL:
             return cls(name="", endpoint="", incarnation=0, heartbeat_ms=0, protocol=protocol)
         if len(body) < _GREETING.size:
-            raise PacketError("a greeting that ends early")
+            raise PacketError("a truncated greeting")
         _, incarnation, heartbeat_ms = _GREETING.unpack_from(body)
         texts = _parse_texts(body[_GREETING.size :], 5)
         name, endpoint, expected, dialled, capabilities = texts
@@ -138,15 +138,15 @@ def _parse_texts(body: memoryview, count: int) -> list[str]:
     texts = []
     for _ in range(count):
         if len(body) < _LENGTH.size:
-            raise PacketError("a greeting that ends early")
+            raise PacketError("a truncated greeting")
         length = _LENGTH.unpack_from(body)[0]
         data = body[_LENGTH.size : _LENGTH.size + length]
         if length > _TEXT_BYTES or len(data) < length:
-            raise PacketError("a text that is too long, or ends early")
+            raise PacketError("a string that is too long or truncated")
         try:
             texts.append(str(data, "utf-8"))
         except UnicodeDecodeError:
-            raise PacketError("a text that is not UTF-8") from None
+            raise PacketError("a string that is not UTF-8") from None
         body = body[_LENGTH.size + length :]
     return texts
 
@@ -199,7 +199,7 @@ def note(kind: int, to: int, source: int, reason: str = "") -> bytes:
 def parse(frames: Sequence[Buffer]) -> Packet:
     """Parse the frames that a transport has received. Raises `PacketError`."""
     if not frames or len(frames[0]) < HEAD_BYTES:
-        raise PacketError("a packet that ends early")
+        raise PacketError("a truncated packet")
     view = memoryview(frames[0])
     magic, kind, to, source, number, ack, sack = _HEAD.unpack_from(view)
     if magic != _MAGIC:
@@ -209,5 +209,5 @@ def parse(frames: Sequence[Buffer]) -> Packet:
         if kind not in _KINDS:
             raise PacketError(f"a packet of unknown kind {kind}")
         if buffers:
-            raise PacketError("buffers beside a packet that has none")
+            raise PacketError("unexpected buffers with a control packet")
     return Packet(kind, to, source, number, ack, sack, view[HEAD_BYTES:], buffers)

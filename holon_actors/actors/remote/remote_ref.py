@@ -210,7 +210,7 @@ class RemoteRef(ActorRef[Any]):
     def _open_loop(self) -> asyncio.AbstractEventLoop:
         release_loop()
         if self.system.loop.is_closed():
-            raise NodeUnreachable(self._address, "the system here has been shut down")
+            raise NodeUnreachable(self._address, "the local system has been shut down")
         return self.system.loop
 
     def stop(self, *, drain: bool = False) -> None:

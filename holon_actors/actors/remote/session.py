@@ -174,7 +174,7 @@ class Session:
             return []
         if kind == packets.REFUSE:
             if self.phase is Phase.OPENING:
-                self._end(f"refused: {packet.text}")
+                self._end(f"rejected: {packet.text}")
             return []
         if self.phase is Phase.OPENING and not self._accept(packet, now):
             return []
@@ -188,7 +188,7 @@ class Session:
             self._end(packet.text or "the peer has left", orderly=True)
             return []
         if kind == packets.GONE:
-            self._end(packet.text or "the peer has no session with us any more")
+            self._end(packet.text or "the peer no longer has a session with this node")
             return []
         self._received_at = now
         return self._carried(packet, now)
@@ -209,7 +209,7 @@ class Session:
         objection = peer.objection(self._own_greeting)
         if objection is not None:
             self._control.append(packets.note(packets.REFUSE, self.peer_nonce, 0, objection))
-            self._end(f"refused: {objection}")
+            self._end(f"rejected: {objection}")
             return False
         self._become_up(now)
         if packet.kind == packets.WELCOME:
@@ -318,7 +318,9 @@ class Session:
             grace_s = _GRACE_PART * self._settings.heartbeat_s
             self._opened_at = max(self._opened_at, now + grace_s - opening_s)
         if now >= self._opened_at + opening_s:
-            self._end("no answer" if self._hello_at < math.inf else "not heard of again")
+            self._end(
+                "no response" if self._hello_at < math.inf else "the handshake was not completed"
+            )
         elif now >= self._hello_at:
             self._send_hello(now)
 

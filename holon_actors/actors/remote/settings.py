@@ -48,16 +48,16 @@ class LinkSettings:
 
     def __post_init__(self) -> None:
         if not self.heartbeat_s > 0:
-            raise ConfigError(f"LinkSettings(heartbeat_s={self.heartbeat_s}): more than 0")
+            raise ConfigError(f"LinkSettings(heartbeat_s={self.heartbeat_s}): must be more than 0")
         if not 0.5 < self.silence_beats < 2:
-            raise ConfigError(f"silence_beats={self.silence_beats}: between 0.5 and 2")
+            raise ConfigError(f"silence_beats={self.silence_beats}: must be between 0.5 and 2")
         for name, value in vars(self).items():
             if name.endswith(("_max", "_bytes", "_messages", "_packets")) and value < 1:
-                raise ConfigError(f"LinkSettings({name}={value}): at least 1")
+                raise ConfigError(f"LinkSettings({name}={value}): must be at least 1")
 
     @property
     def opening_s(self) -> float:
-        """The time that a peer has to answer a HELLO, in seconds."""
+        """The time that a peer has to respond to a handshake, in seconds."""
         return max(1.0, 2 * self.heartbeat_s) if self.connect_s is None else self.connect_s
 
 
@@ -69,6 +69,7 @@ def settled(links: LinkSettings | None, heartbeat_s: float) -> LinkSettings:
         return LinkSettings(heartbeat_s=heartbeat_s)
     if heartbeat_s not in (HEARTBEAT_S, links.heartbeat_s):
         raise ConfigError(
-            f"heartbeat={heartbeat_s}, and links with heartbeat_s={links.heartbeat_s}: give one"
+            f"heartbeat={heartbeat_s} conflicts with heartbeat_s={links.heartbeat_s} in links: "
+            "set only one"
         )
     return links

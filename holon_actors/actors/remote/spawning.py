@@ -32,7 +32,7 @@ def remotable(cls: A) -> A:
     Subclasses do not inherit the mark. Raises `ConfigError` if `cls` is not an actor class.
     """
     if not issubclass(cls, Actor):
-        raise ConfigError(f"remotable({cls!r}): a subclass of Actor")
+        raise ConfigError(f"remotable({cls!r}): must be a subclass of Actor")
     setattr(cls, _MARK, True)
     return cls
 
@@ -55,7 +55,7 @@ async def spawn_on(node: Node, url: str, order: SpawnOrder, limit_s: float) -> A
     written = [wanted, list(order.args), order.kwargs, order.name]
     spawned = await peer.ask_system(written, limit_s)
     if not isinstance(spawned, ActorRef):
-        raise SpawnRefused(wanted, "the answer was no reference")
+        raise SpawnRefused(wanted, "the reply was not an actor reference")
     return spawned
 
 
@@ -76,7 +76,7 @@ def _ordered(system: ActorSystem, order: Any) -> Any:
         case [str(wanted), list(args), dict(kwargs), None | str() as name]:
             cls = _find(wanted)
         case _:
-            raise SpawnRefused("?", "an order that cannot be read")
+            raise SpawnRefused("?", "an invalid spawn request")
     if cls is None:
         raise SpawnRefused(wanted, "no class of this name is marked @remotable on that node")
     options = _spawn.options(name, None, "loop", None)

@@ -82,7 +82,7 @@ class Watches:
     def serve(self, number: Any, target: ActorRef[Any], most: int) -> None:
         """Start a watch of the peer on `target`. Raises `RemoteProtocolError`."""
         if type(number) is not int or number in self.served:
-            raise RemoteProtocolError(f"watch {number!r} a second time")
+            raise RemoteProtocolError(f"duplicate watch {number!r}")
         if len(self.served) >= most:
             raise RemoteProtocolError(f"more than {most} watches")
         watch = self.served[number] = WatcherProxy(self._conversation, number, target)

@@ -1,9 +1,8 @@
 """Thespian's interface on Holon's actors.
 
-In a Thespian program, replace `from thespian.actors import *` by `from
-holon_actors.compat.thespian import *`, and `thespian.troupe`, `thespian.transient` and
-`thespian.initmsgs` by the modules of the same names here. The manual's page on migration says what
-is different.
+In a Thespian program, replace `from thespian.actors import *` by `from holon_actors.compat.thespian
+import *`, and `thespian.troupe`, `thespian.transient` and `thespian.initmsgs` by the modules of the
+same names here. The manual's migration guide lists the differences.
 """
 
 from holon_actors.compat.thespian._adapter import adapted

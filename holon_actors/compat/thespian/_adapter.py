@@ -322,13 +322,13 @@ def _number(child: ActorRef[Any], address: Address) -> None:
 
 
 def adapted(kind: type[Actor]) -> type[actors.Actor]:
-    """Return a class of Holon's actors that runs a class of Thespian actors.
+    """Return a Holon actor class that runs a Thespian actor class.
 
-    `system.spawn(adapted(Account))` starts a Thespian actor in any system of Holon. `await
+    `system.spawn(adapted(Account))` starts a Thespian actor in any Holon system. `await
     ref.ask(message)` returns the first message that the actor sends to the `sender`.
     """
     if not issubclass(kind, Actor):
-        raise TypeError(f"adapted({kind.__name__}): not a class of Thespian actors")
+        raise TypeError(f"adapted({kind.__name__}): not a Thespian actor class")
     return _adapted(kind)  # type: ignore[arg-type]  # mypy takes no class for hashable
 
 

@@ -32,7 +32,7 @@ def actor_class(specification: Any) -> type[Any]:
         if found is None:
             raise InvalidActorSpecification(specification, f"{module} has no {name}")
     if not isinstance(found, type) or not issubclass(found, Actor | actors.Actor):
-        raise InvalidActorSpecification(specification, "not a class of actors")
+        raise InvalidActorSpecification(specification, "not an actor class")
     return found
 
 
@@ -62,7 +62,7 @@ def attempt(actor: Actor, message: Any, sender: ActorAddress) -> Exception | Non
         _logger.info("%s failed while it was exiting", actor.myAddress, exc_info=error)
         return None
     name = type(message).__name__
-    _logger.info("%s failed with a %s, and gets it again", actor.myAddress, name, exc_info=error)
+    _logger.info("%s failed to handle a %s; retrying it", actor.myAddress, name, exc_info=error)
     return _handle(actor, message, sender)
 
 
@@ -72,7 +72,7 @@ def _handle(actor: Actor, message: Any, sender: ActorAddress) -> Exception | Non
         if isinstance(result, ThespianWatch) and result.filenos:
             raise UnsupportedByHolon(
                 "watching file descriptors",
-                "use an actor of Holon, whose `async` handlers can wait for sockets and pipes",
+                "use a Holon actor, whose `async` handlers can wait for sockets and pipes",
             )
     except Exception as error:  # noqa: BLE001  # the handler's
         trace = error.__traceback__

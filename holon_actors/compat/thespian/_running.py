@@ -66,7 +66,7 @@ class Running:
         else:
             if base not in BASES:
                 known = ", ".join(BASES)
-                raise ActorSystemStartupFailure(f"no system base {base!r}; there are {known}")
+                raise ActorSystemStartupFailure(f"unknown system base {base!r}; use one of {known}")
             processes = BASES[base]
             _refuse_convention(capabilities)
             # Actors that block the event loop are the rule in such programs.

@@ -76,8 +76,8 @@ class Actor:
         """Create a child and return its address. If there is an actor called `globalName`, return
         the address of that one.
 
-        The class may be a Thespian actor, an actor of Holon, or the full name of either. If the
-        child cannot start, this actor receives `ChildActorExited`.
+        The class may be a Thespian actor, a Holon actor, or the full name of either. If the child
+        cannot start, this actor receives `ChildActorExited`.
         """
         if sourceHash is not None:
             refuse_sources()
@@ -98,11 +98,11 @@ class Actor:
         self._holon.handle_dead_letters(startHandling)
 
     def updateCapability(self, capabilityName: str, capabilityValue: Any = None) -> None:
-        """Set a capability of the system, or remove it with None. Actors that need it end."""
+        """Set a capability of the system, or remove it with None. Actors that need it exit."""
         self._holon.update_capability(capabilityName, capabilityValue)
 
     def actorSystemShutdown(self) -> None:
-        """End all actors of the system."""
+        """Stop all actors of the system."""
         self._holon.shut_down()
 
     def logger(self, name: str | None = None) -> logging.LoggerAdapter[logging.Logger]:
@@ -147,8 +147,8 @@ class ActorTypeDispatcher(Actor):
     nearest of its base classes for which there is such a method.
 
     A method that returns `self.SUPER` passes the message on: to the method of the same name in a
-    base class of the actor, and then to that for a base class of the message. What no method takes
-    goes to `receiveUnrecognizedMessage`, if there is one.
+    base class of the actor, and then to that for a base class of the message. A message that no
+    method handles goes to `receiveUnrecognizedMessage`, if there is one.
     """
 
     SUPER = "holon_actors.compat.thespian.SUPER"
@@ -169,7 +169,7 @@ class ActorTypeDispatcher(Actor):
 
 
 def requireCapability(cap: str, value: Any = None) -> Callable[[C], C]:
-    """Decorate a class of actors that need a capability of their system: any true value, or exactly
+    """Decorate an actor class that needs a capability of its system: any true value, or exactly
     `value`.
     """
 

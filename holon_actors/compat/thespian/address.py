@@ -38,7 +38,7 @@ class ActorAddress(ActorRef[Any], metaclass=_AnyReference):
 
     @property
     def actorAddressString(self) -> str:
-        """The address as text, which is different for each actor."""
+        """The address as a string, which is different for each actor."""
         return str(self)
 
     def __hash__(self) -> int:

@@ -65,7 +65,7 @@ class InvalidActorSourceHash(ActorSystemException):
 
 @wire_named("holon_actors.compat.thespian.errors.InvalidActorSpecification")
 class InvalidActorSpecification(ActorSystemException, ValueError):
-    """The first argument of `createActor` is neither a class of actors nor the name of one."""
+    """The first argument of `createActor` is neither an actor class nor the name of one."""
 
     def __init__(self, specification: Any, reason: str | None = None) -> None:
         because = "" if reason is None else f": {reason}"
@@ -74,7 +74,9 @@ class InvalidActorSpecification(ActorSystemException, ValueError):
 
 @wire_named("holon_actors.compat.thespian.errors.UnsupportedByHolon")
 class UnsupportedByHolon(ActorSystemException, NotImplementedError):
-    """A feature of Thespian that this package does not have. The text says what to use instead."""
+    """A feature of Thespian that this package does not have. The message says what to use
+    instead.
+    """
 
     def __init__(self, feature: str, instead: str) -> None:
         super().__init__(f"{feature} is not supported by holon_actors.compat.thespian; {instead}")

@@ -1,4 +1,4 @@
-"""Actors that need several messages before they can begin their work."""
+"""Actors that need several messages before they can start their work."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ Wanted = tuple[str, Any] | tuple[str, Any, bool]
 def initializing_messages(
     initset: Sequence[Wanted], initdone: str | None = None, init_passthru: bool = False
 ) -> Callable[[C], C]:
-    """Decorate a class of actors that wait for one message of each class in `initset`.
+    """Decorate an actor class that waits for one message of each class in `initset`.
 
     An item of `initset` is `(attribute, class)`, or `(attribute, class, True)` to have the sender
-    in `attribute_sender` too. When all have come, the method called `initdone` runs, and then the
-    actor gets the other messages that have come meanwhile. With `init_passthru` the actor gets all
-    messages at once.
+    in `attribute_sender` too. When all have arrived, the method called `initdone` runs, and then
+    the actor gets the other messages that have arrived meanwhile. With `init_passthru` the actor
+    gets all messages at once.
     """
 
     def decorate(cls: C) -> C:

@@ -28,18 +28,18 @@ class ActorSystemMessage:
 
 
 class ActorExitRequest(ActorSystemMessage):
-    """Ends an actor after it has handled this message. Its children end too, if `recursive`."""
+    """Stops an actor after it has handled this message. Its children stop too, if `recursive`."""
 
     def __init__(self, recursive: bool = True) -> None:
         self._recursive = recursive
 
     @property
     def isRecursive(self) -> bool:
-        """True if the children end with the actor."""
+        """True if the children stop with the actor."""
         return self._recursive
 
     def notRecursive(self) -> None:
-        """Let the children live on. For the actor that has received the request."""
+        """Keep the children running. For the actor that has received the request."""
         self._recursive = False
 
     def __eq__(self, other: object) -> bool:
@@ -72,7 +72,7 @@ class _Fields:
 
 
 class ChildActorExited(_Fields, ActorSystemMessage):
-    """Tells an actor that one of its children has ended, or could not be created."""
+    """Notifies an actor that one of its children has exited, or could not be created."""
 
     _compared = ("childAddress",)
 

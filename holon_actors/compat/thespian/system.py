@@ -21,8 +21,8 @@ __all__ = ["ActorSystem"]
 
 
 class ActorSystem:
-    """The actor system of the program. All objects made without `transientUnique` are one system,
-    until `shutdown`.
+    """The actor system of the program. All objects created without `transientUnique` are one
+    system, until `shutdown`.
 
     - `systemBase`: "simpleSystemBase" (the default) runs all actors in one thread, the three
       "multiproc" bases run each in a process. A `holon_actors.blocking.ActorSystem` is a system
@@ -45,8 +45,7 @@ class ActorSystem:
     ) -> None:
         if ActorSystem._inside_actor:
             raise ActorSystemStartupFailure(
-                "an actor in a process of its own has no ActorSystem; use self.createActor and "
-                "self.send"
+                "an actor in its own process has no ActorSystem; use self.createActor and self.send"
             )
         # Imported here, as the processes of the actors import this module, and make no system.
         from holon_actors.compat.thespian._running import Running  # noqa: PLC0415
@@ -67,7 +66,7 @@ class ActorSystem:
 
     @property
     def holon(self) -> blocking.ActorSystem:
-        """The system of Holon in which the actors run, for example to spawn actors of Holon."""
+        """The Holon system in which the actors run, for example to spawn Holon actors."""
         self._running.shared.mixed = True
         return self._running.holon
 
@@ -86,8 +85,8 @@ class ActorSystem:
         """Create a top-level actor and return its address. If there is an actor called
         `globalName`, return the address of that one.
 
-        The class may be a Thespian actor, an actor of Holon, or the full name of either. Raises
-        what the constructor raises, `InvalidActorSpecification`, `NoCompatibleSystemForActor`, or
+        The class may be a Thespian actor, a Holon actor, or the full name of either. Raises what
+        the constructor raises, `InvalidActorSpecification`, `NoCompatibleSystemForActor`, or
         `ActorSystemRequestTimeout`.
         """
         if sourceHash is not None:
@@ -112,8 +111,8 @@ class ActorSystem:
         return self.listen(timeout)
 
     def listen(self, timeout: timedelta | float | None = None) -> Any:
-        """Return the next message that any actor sends to this object, or None if none comes within
-        `timeout`. With the simple base, return None as soon as none can come.
+        """Return the next message that any actor sends to this object, or None if none arrives
+        within `timeout`. With the simple base, return None as soon as none can arrive.
         """
         self._check_running()
         seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
@@ -128,12 +127,12 @@ class ActorSystem:
     def _check_running(self) -> None:
         if self._running.closed:
             raise SystemNotRunning(
-                "the actor system has been shut down; make another ActorSystem()"
+                "the actor system has been shut down; create a new ActorSystem()"
             )
 
     @contextmanager
     def private(self) -> Iterator[ActorSystem]:
-        """Return a context with a separate `ActorSystem` object for another thread. Only answers to
+        """Return a context with a separate `ActorSystem` object for another thread. Only replies to
         messages from this object arrive there.
         """
         self._check_running()
@@ -145,14 +144,14 @@ class ActorSystem:
             other._endpoint.close()
 
     def updateCapability(self, capabilityName: str, capabilityValue: Any = None) -> None:
-        """Set a capability, or remove it with None. Actors that need it end."""
+        """Set a capability, or remove it with None. Actors that need it exit."""
         self._check_running()
         update = self._running.shared.update_capability
         self._running.holon._loop.call(update, capabilityName, capabilityValue)
 
     def shutdown(self) -> None:
-        """Have all actors exit after their unread messages, and end the system. After 10 seconds
-        the rest is stopped by force.
+        """Have all actors exit after their unread messages, and shut the system down. Actors that
+        remain after 10 seconds are killed.
         """
         if ActorSystem._shared is self._running:
             ActorSystem._shared = None

@@ -1,4 +1,4 @@
-"""Actors that end by themselves: some time after their first message, or when they are idle."""
+"""Actors that exit automatically: some time after their first message, or when they are idle."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _IDLE = "holon_actors.compat.thespian.transient_idle"
 
 
 def transient(exit_delay: timedelta | float = _DELAY) -> Callable[[C], C]:
-    """Decorate a class of actors that exit `exit_delay` after their first message."""
+    """Decorate an actor class that exits `exit_delay` after its first message."""
 
     def decorate(cls: C) -> C:
         handle = cls.receiveMessage
@@ -46,8 +46,8 @@ def transient(exit_delay: timedelta | float = _DELAY) -> Callable[[C], C]:
 
 
 def transient_idle(exit_delay: timedelta | float = _DELAY) -> Callable[[C], C]:
-    """Decorate a class of actors that exit when no message has come for `exit_delay`. The time runs
-    from the first message on, and messages of the system do not count.
+    """Decorate an actor class that exits when no message has arrived for `exit_delay`. The time
+    runs from the first message on, and messages of the system do not count.
     """
     limit_s = exit_delay.total_seconds() if isinstance(exit_delay, timedelta) else exit_delay
 

@@ -1,9 +1,9 @@
 """Troupes: pools of actors of one class, which grow with the work.
 
 An actor of a decorated class becomes the manager of a troupe with the first message. The manager
-forwards each message to an idle member, and the member answers the sender directly. A member that
-needs further messages to finish the work sets `self.troupe_work_in_progress = True`. The manager
-sends no other work to this member until the attribute is False again.
+forwards each message to an idle member, and the member replies to the sender directly. A member
+that needs further messages to finish the work sets `self.troupe_work_in_progress = True`. The
+manager sends no other work to this member until the attribute is False again.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ _TRIES_MAX = 2  # work that has ended so many members goes back to its sender
 
 
 class UpdateTroupeSettings:
-    """Changes the limits of a troupe. The manager answers with the limits that apply then."""
+    """Changes the limits of a troupe. The manager replies with the limits that apply then."""
 
     def __init__(self, max_count: int | None = None, idle_count: int | None = None) -> None:
         for name, count in (("max_count", max_count), ("idle_count", idle_count)):
             if count is not None and count < 1:
-                raise ValueError(f"UpdateTroupeSettings({name}={count}): at least 1")
+                raise ValueError(f"UpdateTroupeSettings({name}={count}): must be at least 1")
         self.max_count = max_count
         self.idle_count = idle_count
 
@@ -123,7 +123,7 @@ class _Manager:
         if work.tries < _TRIES_MAX:
             self._waiting.append(work)
         else:
-            reason = f"{work.tries} members of the troupe have ended with this message"
+            reason = f"{work.tries} members of the troupe have exited while handling this message"
             self._actor.send(work.sender, PoisonMessage(work.message, reason))
 
     def _update(self, wanted: UpdateTroupeSettings) -> None:
@@ -147,8 +147,8 @@ class _Manager:
 
 
 def troupe(max_count: int = 10, idle_count: int = 2) -> Callable[[C], C]:
-    """Decorate a class of actors that may work on `max_count` messages at once. `idle_count` is the
-    number of members that stay when there is nothing to do.
+    """Decorate an actor class that may handle `max_count` messages concurrently. `idle_count` is
+    the number of members that stay when there is nothing to do.
     """
 
     def decorate(cls: C) -> C:

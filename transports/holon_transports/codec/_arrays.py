@@ -28,7 +28,8 @@ _AXES_MAX = 64  # the maximum of numpy 2; numpy 1 allows half as many
 def _dtype_text(dtype: Any) -> str:
     if not _DTYPE.fullmatch(dtype.str) or dtype.metadata:
         raise CodecError(
-            f"a numpy dtype of {dtype!s}: only numbers, bools, times and texts of a fixed width"
+            f"a numpy dtype of {dtype!s}: only numbers, bools, times and fixed-width strings "
+            "can be serialized"
         )
     return str(dtype.str)
 
@@ -54,11 +55,9 @@ def lower_scalar(encoder: Encoder, value: Any, left: int) -> list[Any]:
 def _numpy_and_dtype(text: Any) -> tuple[Any, Any]:
     numpy = sys.modules.get("numpy")
     if numpy is None:
-        raise CodecError(
-            "a numpy value came and numpy is not loaded here: import it to receive them"
-        )
+        raise CodecError("received a numpy value, but numpy is not imported: import it first")
     if not (type(text) is str and _DTYPE.fullmatch(text)):
-        raise CodecError(f"{str(text)[:64]!r} is not a dtype that travels")
+        raise CodecError(f"{str(text)[:64]!r} is not a serializable dtype")
     return numpy, numpy.dtype(text)
 
 

@@ -53,7 +53,7 @@ def definition_of(packed: Any, expected_id: int, limits: Limits) -> Definition:
         raise CodecError(f"more than {limits.definitions_max} message classes in one session")
     parts = packed[expected_id]
     if type(parts) is not list or len(parts) != 4:
-        raise CodecError("a definition that is not of four parts")
+        raise CodecError("a definition that does not have four parts")
     name, kind, fields, optional = parts
     if type(fields) is not list or type(optional) is not list or len(fields) > limits.fields_max:
         raise CodecError("a definition with malformed fields")
@@ -96,15 +96,15 @@ def _unknown(name: str) -> str:
     """
     module, _, last = name.rpartition(".")
     remedy = (
-        "if it has another name now, add this one to its aliases=; else import its module, or"
+        "if it was renamed, add this name to its aliases=; otherwise import its module, or"
         " register_message it"
     )
     twin = f"__main__.{last}"
     if module == "__main__" or REGISTRY.find(twin) is not None:
-        both = "a program's own file is the module __main__ to itself alone"
+        both = "a script is the module __main__ only in its own process"
         remedy = f"{both}; put the class in a module that both sides import"
         if module != "__main__":
-            remedy = f"{twin} is another, since {remedy}"
+            remedy = f"{twin} is a different class, since {remedy}"
     return f"not a message class here: {remedy}"
 
 
@@ -206,4 +206,4 @@ def _wrong_count(name: str, fields: Any, size: int) -> CodecError:
 
 
 def _refused(name: str, error: Exception) -> CodecError:
-    return CodecError(f"its constructor refused: {error!r}"[:500], message=name)
+    return CodecError(f"its constructor raised {error!r}"[:500], message=name)

@@ -27,7 +27,7 @@ _UNCHECKED_MAX = 1024
 _KEPT_MAX = 1024 * 1024
 
 _NIL = b"\xc0"
-_INCOMPLETE = "it announces more than it holds"
+_INCOMPLETE = "the declared length exceeds the data"
 
 
 class Unframer:

@@ -124,7 +124,7 @@ def _only_part(parts: list[Any]) -> Any:
 def _part_of_type(parts: list[Any], kind: type) -> Any:
     part = _only_part(parts)
     if type(part) is not kind:
-        raise CodecError(f"{type(part).__name__} where {kind.__name__} belongs")
+        raise CodecError(f"expected {kind.__name__}, got {type(part).__name__}")
     return part
 
 

@@ -175,7 +175,9 @@ def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) 
 def _refuse_class(encoder: Encoder, value: type, left: int) -> NoReturn:
     name = f"{type(value).__module__}.{type(value).__qualname__}"
     example = f"{value.__qualname__}(...)"
-    raise CodecError(f"a value of {name} cannot travel: send an instance, {example}, not the class")
+    raise CodecError(
+        f"a value of {name} cannot be serialized: send an instance, {example}, not the class"
+    )
 
 
 def _reference(to_text: Callable[[Any], str]) -> Lowerer:
@@ -197,8 +199,8 @@ def _reason_against(cls: type) -> str:
         )
     base = next((base for base in cls.__mro__ if base in LOWERERS or base in LEAVES), None)
     if base is not None:
-        return f"{name} would arrive as a plain {base.__name__}: make one of it before sending"
-    reason = f"a value of {name} cannot travel"
+        return f"{name} would arrive as a plain {base.__name__}: convert it before sending"
+    reason = f"a value of {name} cannot be serialized"
     package = cls.__module__.partition(".")[0]
     if package in sys.stdlib_module_names or issubclass(cls, BaseException):
         return reason

@@ -97,7 +97,7 @@ class Decoder:
             known = self._runs[class_id] = self._run(class_id)
         width, build = known
         if type(fields) is not list or len(fields) % (width or 1):
-            raise CodecError("a run that is not of whole messages")
+            raise CodecError("a run with an incomplete message")
         if len(fields) > FIELDS_MAX:
             raise CodecError(f"a run of {len(fields)} fields: at most {FIELDS_MAX}")
         values = build(fields)
@@ -147,7 +147,7 @@ class Decoder:
             return self.lift_all(packed, left)
         if kind is dict:
             return self._lift_dict(packed, left)
-        raise CodecError(f"{kind.__name__} where a value belongs")
+        raise CodecError(f"expected a value, got {kind.__name__}")
 
     def lift_all(self, packed: list[Any], left: int) -> list[Any]:
         """Replace the elements of a container by their values, and return the container."""
@@ -202,7 +202,7 @@ class Decoder:
         if type(part) is bytes:
             return part
         if type(part) is not int or not 0 <= part < len(self._buffers):
-            raise CodecError("a buffer that did not come along")
+            raise CodecError("a missing buffer")
         buffer = self._buffers[part]
         if len(buffer) > self.limits.buffer_max:
             raise CodecError(
@@ -213,7 +213,7 @@ class Decoder:
     def reference(self, text: str) -> Any:
         """Return the value of a reference."""
         if self._resolve is None:
-            raise CodecError("a reference came where none is known")
+            raise CodecError("received an actor reference, which cannot be resolved here")
         if len(text) > self.limits.name_max:
             raise CodecError(f"a reference of {len(text)} characters")
         try:

@@ -278,7 +278,7 @@ class Encoder:
 def _error_for(error: Exception, cls: type) -> CodecError:
     """Return the error for a value that cannot be sent, with the wire name if it is a message."""
     if not isinstance(error, CodecError):
-        return CodecError(f"{cls.__qualname__} cannot travel: {error}"[:500])
+        return CodecError(f"{cls.__qualname__} cannot be serialized: {error}"[:500])
     name = REGISTRY.name_of(cls) if error.message is None else error.message
     return CodecError(error.reason, message=name, field=error.field)
 

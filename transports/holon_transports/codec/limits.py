@@ -47,9 +47,9 @@ class Limits:
         for field in fields(self):
             value = getattr(self, field.name)
             if type(value) is not int or not 0 < value <= _INT32:
-                raise ConfigError(f"{field.name} is {value!r}: it takes an int above 0")
+                raise ConfigError(f"{field.name} is {value!r}: must be an integer above 0")
         if self.depth_max > _DEPTH_CEILING:
-            raise ConfigError(f"depth_max is {self.depth_max}: at most {_DEPTH_CEILING} work")
+            raise ConfigError(f"depth_max is {self.depth_max}: must be at most {_DEPTH_CEILING}")
 
     @property
     def definitions_size_max(self) -> int:

@@ -65,8 +65,8 @@ class Registry:
         """
         if not can_travel(cls):
             raise ConfigError(
-                f"{cls!r} cannot be a message: it takes a dataclass, a pydantic model, an enum or a"
-                " named tuple"
+                f"{cls!r} cannot be a message: it must be a dataclass, a pydantic model, an enum or"
+                " a named tuple"
             )
         name = name or _name_for(cls)
         others = _checked(cls.__dict__.get("__wire_aliases__", ()) if aliases is None else aliases)
@@ -149,10 +149,12 @@ class Registry:
 
 def _checked(aliases: Iterable[Any]) -> tuple[str, ...]:
     if isinstance(aliases, str):
-        raise ConfigError(f"aliases={aliases!r}: it takes several names, ({aliases!r},)")
+        raise ConfigError(
+            f"aliases={aliases!r}: must be a sequence of names, such as ({aliases!r},)"
+        )
     names = tuple(aliases)
     if not all(isinstance(name, str) and name for name in names):
-        raise ConfigError(f"aliases={names!r}: it takes names")
+        raise ConfigError(f"aliases={names!r}: must be non-empty strings")
     return names
 
 

@@ -40,5 +40,5 @@ def loads(data: Buffer, *, limits: Limits | None = None) -> Any:
     decoder = Decoder(limits or _STORED_LIMITS)
     items = list(decoder.items(data))
     if len(items) != 1 or len(items[0]) != 2:
-        raise CodecError(f"{len(items)} values where one belongs")
+        raise CodecError(f"expected one value, got {len(items)}")
     return decoder.value(*items[0])

@@ -104,7 +104,7 @@ class DialledChannel:
         self._disconnect()
         self._authorised = peer_key is not None
         if peer_key is None:
-            self._report_broken(f"the key of {self.user!r} is not authorised any more")
+            self._report_broken(f"the key of {self.user!r} is no longer authorised")
         else:
             self._socket.curve_serverkey = peer_key
             self._connect()

@@ -27,13 +27,13 @@ def check_free(endpoint: IpcEndpoint) -> None:
     """
     path = Path(endpoint.path)
     if not path.parent.is_dir():
-        raise InvalidEndpoint(str(endpoint), "its folder does not exist")
+        raise InvalidEndpoint(str(endpoint), "its directory does not exist")
     try:
         mode = path.lstat().st_mode
     except FileNotFoundError:
         return
     if not stat.S_ISSOCK(mode):
-        raise InvalidEndpoint(str(endpoint), "there is a file that is no socket")
+        raise InvalidEndpoint(str(endpoint), "the path exists and is not a socket")
     if _is_listening(path):
         raise EndpointInUse(str(endpoint))
 

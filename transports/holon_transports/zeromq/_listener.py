@@ -112,14 +112,14 @@ class Listener:
             if channel.active:
                 channel.active, channel.active_at = False, now
             elif now - channel.active_at > self._settings.accepted_idle_s:
-                self._end(channel, "it has said nothing for long")
+                self._end(channel, "it has been idle for too long")
 
     def disconnect_users(self, users: Collection[str]) -> None:
         """End all connections of users whose keys have changed or are not authorised any more."""
         for channel in list(self._channels.values()):
             if channel.user in users:
                 self._hang_up(channel.descriptor)
-                self._end(channel, f"the key of {channel.user!r} is not authorised any more")
+                self._end(channel, f"the key of {channel.user!r} is no longer authorised")
 
     def _end(self, channel: AcceptedChannel, reason: str) -> None:
         channel.close()
@@ -144,7 +144,7 @@ class Listener:
         if frames is None:
             self._hang_up(channel.descriptor)
             reason = "it sent more frames at once than are allowed"
-            self._warn("frames", f"hung up on {channel.name}: {reason}")
+            self._warn("frames", f"disconnected {channel.name}: {reason}")
             self._end(channel, reason)
         else:
             self._receiver.received(channel, frames)
@@ -153,7 +153,9 @@ class Listener:
     def _refuse(self, first: zmq.Frame) -> int:
         skip_rest(self._socket, first)
         self._hang_up(first.get(_SOURCE))
-        self._warn("stranger", f"ended a connection from {address_of(first)}, which is no node")
+        self._warn(
+            "stranger", f"closed a connection from {address_of(first)}, which is not a Holon node"
+        )
         return len(first)
 
     def _hang_up(self, descriptor: int) -> None:
@@ -174,7 +176,7 @@ class Listener:
         if len(self._channels) >= self._settings.connections_max:
             channels = self._channels.values()
             longest_silent = min(channels, key=lambda c: (c.active, c.active_at))
-            self._end(longest_silent, "there are too many others")
+            self._end(longest_silent, "there are too many other connections")
 
     def _on_event(self, event: SocketEvent) -> None:
         if event.kind == zmq.EVENT_ACCEPTED:
@@ -183,13 +185,13 @@ class Listener:
             if not self._connection_count.opened(event.value):
                 # Unbinding is no way to refuse: libzmq would also drop all accepted connections.
                 self._hang_up(event.value)
-                self._warn("connections", "hung up on a caller: there are too many connections")
+                self._warn("connections", "disconnected a caller: there are too many connections")
         elif event.kind == zmq.EVENT_DISCONNECTED:
             self._connection_count.closed(event.value)
         elif reason := refusal(event, with_keys=self._with_keys):
             self._connection_count.refused()
             if event.kind != zmq.EVENT_HANDSHAKE_FAILED_AUTH:  # already logged by the `Gatekeeper`
-                self._warn("handshake", f"refused a caller: {reason}")
+                self._warn("handshake", f"rejected a caller: {reason}")
 
     def _log_ended(self) -> None:
         """Log the ended connections. libzmq gives no reason for the end of a connection after a
@@ -197,15 +199,18 @@ class Listener:
         """
         by_descriptor = {c.descriptor: c for c in self._channels.values() if c.connected}
         never_active, active = self._connection_count.ended(by_descriptor)
-        rules = f"sent a frame beyond {self._settings.frame_bytes_max} bytes or a malformed one"
+        rules = (
+            f"sent a frame larger than {self._settings.frame_bytes_max} bytes or a malformed one"
+        )
         if never_active:
             self._warn(
-                "unheard", f"a caller was cut off before its first message: it {rules}, or left"
+                "unheard",
+                f"a caller was disconnected before its first message: it {rules}, or left",
             )
         for descriptor in sorted(active):
             channel = by_descriptor[descriptor]
             channel.connected = False
-            text = f"the connection of {channel.name} ended: it left, was silent, or {rules}"
+            text = f"the connection of {channel.name} closed: it left, was silent, or {rules}"
             self._transport_context.limited_log.info("ended", text)
 
     def _warn(self, kind: str, text: str) -> None:

@@ -24,8 +24,8 @@ _WATCHED = (
 )
 _PROTOCOL_ERRORS: dict[int, str] = {
     zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH: "one side uses keys and the other does not",
-    zmq.PROTOCOL_ERROR_ZMTP_CRYPTOGRAPHIC: "the keys do not fit each other",
-    zmq.PROTOCOL_ERROR_ZMTP_KEY_EXCHANGE: "the keys do not fit each other",
+    zmq.PROTOCOL_ERROR_ZMTP_CRYPTOGRAPHIC: "the keys do not match",
+    zmq.PROTOCOL_ERROR_ZMTP_KEY_EXCHANGE: "the keys do not match",
 }
 
 
@@ -84,12 +84,12 @@ def refusal(event: SocketEvent, *, with_keys: bool) -> str | None:
     handshake.
     """
     if event.kind == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
-        return f"our key is not authorised there (status {event.value})"
+        return f"the peer has not authorised this node's key (status {event.value})"
     if event.kind == zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL:
         known = _PROTOCOL_ERRORS.get(event.value)
         return known or f"the other side does not speak this protocol (ZMTP {event.value:#x})"
     if event.kind != zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL:
         return None
     if with_keys:
-        return "the other side ended the handshake: it has another key, or uses none"
-    return "the other side ended the handshake: it is no node, or one with keys"
+        return "the other side aborted the handshake: it has a different key, or uses none"
+    return "the other side aborted the handshake: it is not a Holon node, or it requires keys"

@@ -61,7 +61,7 @@ class Gatekeeper:
         if user is None:
             self._transport_context.limited_log.warn(
                 "denied",
-                f"refused a connection from {address}: no file in {self._folder.path} has its "
+                f"rejected a connection from {address}: no file in {self._folder.path} has its "
                 f"key {public.decode()}",
             )
         return user or ""

@@ -84,7 +84,7 @@ class ZmqTransport:
         transport_context = self._open_context()
         where = self._allowed(endpoint)
         if isinstance(where, TcpEndpoint) and (where.host == EVERYWHERE or not where.port):
-            raise InvalidEndpoint(endpoint, "nobody can be reached there: name a host and a port")
+            raise InvalidEndpoint(endpoint, "cannot connect to a wildcard: give a host and a port")
         dial_keys = self._authority.keys_for(endpoint, where, peer) if self._authority else None
         channel = DialledChannel(transport_context, where, self._rng, self._forget, dial_keys)
         self._dialled[channel] = None
@@ -106,7 +106,7 @@ class ZmqTransport:
 
     def _open_context(self) -> TransportContext:
         if self._transport_context is None:
-            raise TransportClosed("the transport is not started, or closed")
+            raise TransportClosed("the transport is closed or has not been started")
         return self._transport_context
 
     def _allowed(self, text: str) -> Endpoint:
@@ -169,7 +169,9 @@ class Authority:
         """Return the keys for dialling an endpoint. Raises `InvalidEndpoint` or `KeyFileError`."""
         name = endpoint.peer or peer
         if name is None:
-            raise InvalidEndpoint(text, "say whose key is expected there: add ?peer=NAME")
+            raise InvalidEndpoint(
+                text, "the peer's name is needed to select its key: add ?peer=NAME"
+            )
         self._folder.refresh()
         return DialKeys(name, self._folder.key_of(name), self.keys)
 
