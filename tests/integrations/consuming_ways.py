@@ -113,7 +113,7 @@ class ConsumerConformance(FlowConformance):
         way = await serving()
         under_way = asyncio.ensure_future(way.call(Call(flow="wait", input="drain")))
         await began("drain")
-        draining = asyncio.ensure_future(way.drain(20.0))
+        draining = asyncio.ensure_future(way.drain(30.0))
         await asyncio.sleep(0)
         later = asyncio.ensure_future(way.call(Call(flow="add", input=1)))
         gates["drain"].set()

@@ -11,7 +11,10 @@ from holon_actors import flow
 from holon_actors.integrations.consuming.liveness import LOOK_S, PROBE_AFTER_S, STUCK_S, Stall
 from holon_actors.integrations.consuming.message import Message
 from tests.integrations.test_session import Away, Broker, ScriptedConsumer, ScriptedSource
+from tests.support.soak import SOAK
 from tests.support.virtual_time import run_virtual
+
+LONG_S = 600.0 if SOAK else 2.5 * STUCK_S  # of an outage
 
 # What clients do without a broker. That of Kafka does all three, by what it was doing before.
 FAULTS = ["hangs", "raises", "brings nothing"]
@@ -53,7 +56,7 @@ class Client:
 
 
 @pytest.mark.parametrize("probes_hang", [False, True], ids=["refused", "frozen"])
-@pytest.mark.parametrize("away_s", [30.0, STUCK_S - 1.0, STUCK_S + 1.0, 600.0])
+@pytest.mark.parametrize("away_s", [30.0, STUCK_S - 1.0, STUCK_S + 1.0, LONG_S])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_no_outage_ends_a_session_even_if_its_client_is_slow_to_reconnect(
     fault: str, away_s: float, probes_hang: bool, monkeypatch: pytest.MonkeyPatch
@@ -73,7 +76,7 @@ def test_no_outage_ends_a_session_even_if_its_client_is_slow_to_reconnect(
     assert client.broker.sessions == 1
 
 
-@pytest.mark.parametrize("away_s", [0.0, 600.0])
+@pytest.mark.parametrize("away_s", [0.0, LONG_S])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_client_that_stays_faulty_is_replaced_once_its_broker_has_answered_for_a_minute(
     fault: str, away_s: float, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture

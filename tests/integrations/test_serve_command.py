@@ -57,7 +57,7 @@ async def test_all_ways_in_share_one_process_which_ends_after_a_drain(tmp_path: 
             assert await client.call("/add", {"x": 5, "y": 3}) == 8
         async with GrpcClient(said["grpc"]) as other:
             assert await other.call("add", {"x": 5}) == 6
-        async with Router(discovery=StaticDiscovery([said["mesh"]])) as router:
+        async with Router(discovery=StaticDiscovery([said["mesh"]]), heartbeat=30.0) as router:
             assert await router.call("add", 1) == 2
     assert process.returncode == 0
 
@@ -199,7 +199,7 @@ async def test_callers_need_a_certificate_if_their_authority_is_named(tmp_path: 
                     assert await client.call("add", 1) == 2
                     continue
                 with pytest.raises(GrpcServerUnreachable):
-                    await client.call("add", 1, timeout=5.0)
+                    await client.call("add", 1, timeout=30.0)
 
 
 async def test_the_proto_of_the_flows_is_printed(tmp_path: Path) -> None:

@@ -10,11 +10,19 @@ from typing import Any
 import pytest
 
 from holon_actors import ConfigError, flow
+from holon_actors.actors import Backoff, OneForOne
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from tests.support.waiting import until
+
+
+@pytest.fixture(autouse=True)
+def _quick_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A session that has failed is restarted without a noticeable backoff."""
+    restarts = OneForOne(max_restarts=1_000, backoff=Backoff(initial=0.001, max=0.001))
+    monkeypatch.setattr("holon_actors.integrations.consuming.consumer._RESTARTS", restarts)
 
 
 class Away(Exception):
@@ -208,7 +216,10 @@ async def test_without_a_place_for_letters_a_message_that_fails_stops_what_comes
     assert ran == [1, 1, 1, 1, 2, 3]
 
 
-async def test_a_consumer_waits_for_a_broker_that_is_away_at_the_start() -> None:
+async def test_a_consumer_waits_for_a_broker_that_is_away_at_the_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holon_actors.integrations.consuming.settling.AWAY_S", 0.001)
     broker = Broker(b"1")
     broker.refusal = Away("nobody listens")
     async with ScriptedConsumer(broker, double) as consumer:
@@ -237,17 +248,18 @@ async def test_a_session_that_fails_is_started_again() -> None:
 
 async def test_a_drain_gives_up_what_takes_too_long() -> None:
     broker = Broker(b"null")
-    cancelled = asyncio.Event()
+    started, cancelled = asyncio.Event(), asyncio.Event()
 
     @flow
     async def wait(_: None) -> None:
+        started.set()
         try:
             await asyncio.Event().wait()
         finally:
             cancelled.set()
 
     async with ScriptedConsumer(broker, wait) as consumer:
-        await until(lambda: not broker.new)
+        await started.wait()
         assert await consumer.drain(0.01) == 1
         await cancelled.wait()
         assert not consumer.ready
@@ -265,8 +277,8 @@ async def test_a_drain_does_not_wait_for_the_pause_of_a_message_that_has_failed(
     broker = Broker(b"-1")
     async with ScriptedConsumer(broker, double, max_attempts=5) as consumer:
         await until(lambda: consumer.counts["failed"])
-        async with asyncio.timeout(10.0):
-            assert await consumer.drain(5.0) == 0
+        async with asyncio.timeout(30.0):
+            assert await consumer.drain(3600.0) == 0
     assert broker.settled == []
 
 
@@ -291,7 +303,7 @@ async def test_messages_of_a_batch_that_are_given_up_do_not_run_again(
             await until(lambda number=number: len(broker.settled) == number)
         broker.new = [Message("s", str(n), b"%d" % n, None) for n in range(1, 5)]
         await until(lambda: ran[-1])
-        async with asyncio.timeout(10.0):
+        async with asyncio.timeout(30.0):
             assert await consumer.drain(0.01) == 4
         gate.set()
         await asyncio.to_thread(left.wait)
@@ -371,18 +383,25 @@ async def test_no_bytes_are_bytes_too() -> None:
     assert broker.settled[0].result == b"!"
 
 
-async def test_after_a_drain_a_consumer_does_not_wait_for_the_broker_once_more() -> None:
+async def test_after_a_drain_a_consumer_does_not_wait_for_the_broker_once_more(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holon_actors.integrations.consuming.consumer.DRAIN_S", 3600.0)
     broker = Broker(b"1")
     broker.is_full = True
-    async with asyncio.timeout(10.0), ScriptedConsumer(broker, double) as consumer:
+    async with asyncio.timeout(30.0), ScriptedConsumer(broker, double) as consumer:
         await until(lambda: not broker.new)
         assert await consumer.drain(0.01) == 1
     assert broker.settled == []
 
 
-async def test_a_drain_ends_though_the_client_has_lost_its_cancellation() -> None:
+async def test_a_drain_ends_though_the_client_has_lost_its_cancellation(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holon_actors.integrations.consuming.consumer.CLOSE_S", 3600.0)
+    monkeypatch.setattr("holon_actors.integrations.consuming.ending.AGAIN_S", 0.001)
     broker = Broker(b"1")
-    async with asyncio.timeout(10.0), ScriptedConsumer(broker, double):
+    async with asyncio.timeout(30.0), ScriptedConsumer(broker, double):
         await until(lambda: broker.settled)
         broker.swallows = True
     assert not broker.swallows

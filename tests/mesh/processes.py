@@ -18,6 +18,13 @@ __all__ = ["FLOWS", "NodeProcess", "holon", "start_node", "started", "watched"]
 REPOSITORY = Path(__file__).parents[2]
 FLOWS = Path(__file__).with_name("sample_flows.py")
 START = "import sys; from holon_actors.cli.main import main; sys.argv[0] = 'holon'; main()"
+# On a busy machine links stay up, routers wait for their first nodes, and health checks pass.
+PATIENT = """
+from holon_actors.mesh import node_link, router
+from holon_actors.serving import health
+node_link.CONNECT_S = router.CONNECT_S = health.TURN_S = 30.0
+router.Router.__init__.__kwdefaults__["heartbeat"] = 30.0
+"""
 
 
 class NodeProcess:
@@ -78,8 +85,9 @@ def _read_terminal(terminal: int) -> bytes:
 async def started(*args: str, stdout: int = PIPE) -> Process:
     kept = {name: value for name, value in os.environ.items() if not name.startswith("HOLON")}
     paths = f"{REPOSITORY}:{REPOSITORY / 'transports'}"
+    code = PATIENT + START if {"node", "call", "mesh"} & {*args[:1]} else START
     return await asyncio.create_subprocess_exec(
-        *(sys.executable, "-c", START, *args),
+        *(sys.executable, "-c", code, *args),
         env=kept | {"PYTHONPATH": paths},
         stdin=DEVNULL,
         stdout=stdout,
@@ -89,6 +97,7 @@ async def started(*args: str, stdout: int = PIPE) -> Process:
 
 async def start_node(port: int = 0, flows: Path = FLOWS, **options: object) -> NodeProcess:
     """Start a node, and wait until it takes calls."""
+    options = {"heartbeat": 30.0, **options}
     more = [f"--{name.replace('_', '-')}={value}" for name, value in options.items()]
     process = await started("node", str(flows), "--port", str(port), "--json", *more)
     assert process.stdout is not None

@@ -16,6 +16,7 @@ from holon_actors import flow
 from holon_actors.mesh import MeshNode
 from tests.mesh.processes import FLOWS, NodeProcess, holon, start_node, started, watched
 from tests.support import web
+from tests.support.ports import free_ports
 
 EXACT = r'{"money": 12345678901234567890.10, "data": "\u0061Gk="}'
 
@@ -29,7 +30,7 @@ async def node() -> AsyncIterator[NodeProcess]:
 
 
 async def call(node: NodeProcess, *args: str) -> tuple[int, str, str]:
-    return await holon("call", *args, "--on", node.address, "--timeout", "20s")
+    return await holon("call", *args, "--on", node.address, "--timeout", "30s")
 
 
 async def test_a_service_is_called_and_shown(node: NodeProcess) -> None:
@@ -81,7 +82,7 @@ async def test_ctrl_c_ends_the_flow_too() -> None:
         finally:
             ended.set()
 
-    async with MeshNode("s", port=0, flows=[wait]) as node:
+    async with MeshNode("s", port=0, flows=[wait], heartbeat=30.0) as node:
         process = await started("call", "wait", "--on", node.endpoint, "--timeout", "1h")
         await began.wait()
         process.send_signal(signal.SIGINT)
@@ -176,7 +177,8 @@ async def test_without_a_port_the_option_for_it_is_named(command: str, error: st
 async def test_without_keys_the_options_that_let_a_node_listen_to_others_are_named() -> None:
     code, _, errors = await holon("node", FLOWS, "--bind", "tcp://0.0.0.0:0")
     assert code == 2
-    assert "tcp://0.0.0.0:0: beyond this machine only with --security and --authorized" in errors
+    assert "tcp://0.0.0.0:0" in errors
+    assert "--security and --authorized" in errors
 
 
 async def test_a_health_port_that_is_taken_is_named() -> None:
@@ -188,14 +190,14 @@ async def test_a_health_port_that_is_taken_is_named() -> None:
 
 
 async def test_a_node_that_nobody_reaches_is_exit_4() -> None:
-    address = f"tcp://127.0.0.1:{free_port()}"
+    address = f"tcp://127.0.0.1:{free_ports(1)[0]}"
     code, _, errors = await holon("call", "double", "--on", address, "--timeout", "1s")
     assert code == 4
     assert address in errors
 
 
 async def test_health_and_metrics_are_told_by_http(tmp_path: Path) -> None:
-    port = free_port()
+    port = free_ports(1)[0]
     file = tmp_path / "holon.toml"
     file.write_text(f"[node]\nhealth = {port}\n")
     node = await start_node(config=file)
@@ -206,13 +208,6 @@ async def test_health_and_metrics_are_told_by_http(tmp_path: Path) -> None:
         assert (await get(port, "/other"))[0] == 404
     finally:
         assert (await node.end())[0] == 0
-
-
-def free_port() -> int:
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        port: int = found.getsockname()[1]
-        return port
 
 
 async def get(port: int, path: str) -> tuple[int, str]:

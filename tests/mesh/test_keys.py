@@ -19,6 +19,8 @@ from holon_actors.mesh import (
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of
 from tests.actors.remote.test_keys import Site
 
+pytestmark = pytest.mark.usefixtures("patient_links")
+
 
 @flow
 async def double(number: int) -> int:
@@ -71,7 +73,7 @@ async def test_nodes_with_keys_are_found_by_a_registry(tmp_path: Path, calculato
         MeshNode("calculator", port=0, flows=[double], security=keys, discovery=registry),
         Router(discovery=registry, security=security(client), name="client") as router,
     ):
-        assert await router.call("double", 4, timeout=10.0) == 8
+        assert await router.call("double", 4, timeout=30.0) == 8
 
 
 async def test_nodes_with_keys_are_found_in_their_cluster(tmp_path: Path, calculator: Site) -> None:
@@ -84,13 +86,13 @@ async def test_nodes_with_keys_are_found_in_their_cluster(tmp_path: Path, calcul
     ):
         await here.cluster.join(f"tcp://{there.endpoint}?peer=calculator")
         async with Router(discovery=PeerDiscovery(here), system=here) as router:
-            assert await router.call("double", 4, timeout=10.0) == 8
+            assert await router.call("double", 4, timeout=30.0) == 8
 
 
 @pytest.mark.parametrize(
     ("peer", "has_key", "reason"),
     [
-        ("?peer=calculator", True, "our key is not authorised there"),
+        ("?peer=calculator", True, "not authori[sz]ed"),
         ("", True, r"add \?peer=NAME"),
         ("", False, "keys"),
     ],

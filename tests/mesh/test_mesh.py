@@ -14,6 +14,8 @@ from holon_actors.mesh import MeshNode, Router, ServiceNotFound, StaticDiscovery
 from holon_actors.serving import StreamNeeded
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.usefixtures("patient_links")
+
 ended: list[object] = []
 
 
@@ -35,7 +37,7 @@ async def test_a_flow_is_called_by_its_name() -> None:
     async with MeshNode("calculator", port=0) as node:
         await node.register("add", add)
         async with router_to(node) as router:
-            assert await router.call("add", {"x": 5, "y": 3}, timeout=10.0) == 8
+            assert await router.call("add", {"x": 5, "y": 3}, timeout=30.0) == 8
             assert await router.call("calculator/add", [1, 2]) == 3
 
 
@@ -44,7 +46,7 @@ async def test_a_flow_that_is_registered_later_is_known_soon() -> None:
         with pytest.raises(ServiceNotFound, match="service 'add': none of 1 nodes"):
             await router.call("add", [1, 2])
         await node.register("add", add)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             while True:
                 try:
                     assert await router.call("add", [1, 2]) == 3

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from holon_actors import flow
 from holon_actors.actors.metrics import read_system
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery, metrics
 from holon_actors.telemetry.metric_values import Distribution
+
+pytestmark = pytest.mark.usefixtures("patient_links")
 
 
 @flow

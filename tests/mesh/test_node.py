@@ -20,6 +20,8 @@ from holon_actors.serving import Answer, Call, Code
 from tests.serving.conformance import FLOWS, Conformance, Serving
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.usefixtures("patient_links")
+
 
 @dataclass
 class OverLinks:
@@ -90,7 +92,7 @@ async def test_a_flow_calls_others_of_its_node_without_a_discovery_and_holds_no_
         Engine(max_concurrency=1) as engine,
         MeshNode("s", port=0, flows=[depth, wrong], engine=engine) as node,
     ):
-        assert await node.call("depth", 5, timeout=20.0) == 5
+        assert await node.call("depth", 5, timeout=30.0) == 5
         with pytest.raises(ConfigError, match=r"has no flow 'elsewhere'.*discovery="):
             await node.call("wrong")
 
@@ -120,7 +122,7 @@ async def test_flows_in_threads_call_others_and_hold_no_slot() -> None:
         MeshNode("t", port=0, discovery=StaticDiscovery([node.endpoint])) as other,
     ):
         for way_in in (node, other):
-            assert await way_in.call("depth", 3, timeout=20.0) == 3
+            assert await way_in.call("depth", 3, timeout=30.0) == 3
             calling = asyncio.ensure_future(way_in.call("wait"))
             await began.wait()
             calling.cancel()

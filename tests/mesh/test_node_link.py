@@ -46,6 +46,7 @@ async def twice(number: int) -> int:
     return 2 * number
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_a_node_with_another_weight_keeps_its_link() -> None:
     async with MeshNode("calculator", port=0, flows=[double]) as node:
         address = NodeAddress(node.endpoint)
@@ -60,6 +61,7 @@ async def test_a_node_with_another_weight_keeps_its_link() -> None:
             assert await router.call("double", 2) == 4
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_calls_at_a_node_that_is_removed_finish() -> None:
     began, gate = asyncio.Event(), asyncio.Event()
 
@@ -107,6 +109,7 @@ def test_a_registry_that_loses_its_data_takes_no_service_away() -> None:
     Simulation(1).run(main)
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_a_system_without_a_node_gets_one_message_until_it_has_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -144,6 +147,7 @@ class Failing(StaticDiscovery):
             raise ConnectionError("the source is gone")
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_a_discovery_that_fails_or_ends_leaves_the_nodes_in_use() -> None:
     a, b, c = (MeshNode("s", port=0, flows={name: double}) for name in "abc")
     async with a, b, c:
@@ -156,6 +160,7 @@ async def test_a_discovery_that_fails_or_ends_leaves_the_nodes_in_use() -> None:
             assert [await router.call(name, 1) for name in "bc"] == [2, 2]
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_a_node_that_was_refused_is_used_once_the_other_has_left(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -172,6 +177,7 @@ async def test_a_node_that_was_refused_is_used_once_the_other_has_left(
             assert await router.call("second", 1) == 2
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_a_call_waits_for_the_first_answer_of_a_discovery() -> None:
     discovery = Told()
     discovery.changes.get_nowait()
@@ -188,6 +194,7 @@ async def test_a_call_waits_for_the_first_answer_of_a_discovery() -> None:
         await router.stop()
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_who_calls_a_node_that_was_refused_learns_why() -> None:
     async with (
         MeshNode("s", port=0, instance="same", flows={"first": double}) as first,
@@ -201,6 +208,7 @@ async def test_who_calls_a_node_that_was_refused_learns_why() -> None:
         assert tried == (first if unknown == "first" else second).endpoint
 
 
+@pytest.mark.usefixtures("patient_links")
 async def test_a_node_learns_that_its_caller_is_gone() -> None:
     began, ended = asyncio.Event(), asyncio.Event()
 

@@ -107,10 +107,10 @@ async def test_nodes_come_and_go_and_no_idempotent_call_fails() -> None:
 @pytest.mark.timeout(180)
 async def test_a_rolling_restart_under_load_loses_no_call() -> None:
     async with AsyncExitStack() as stack:
-        nodes = list(await asyncio.gather(*(start_node(heartbeat=BEAT_S) for _ in range(3))))
+        nodes = list(await asyncio.gather(*(start_node() for _ in range(3))))
         listed = Listed()
         listed.add(*nodes)
-        router = await stack.enter_async_context(Router(discovery=listed, heartbeat=BEAT_S))
+        router = await stack.enter_async_context(Router(discovery=listed, heartbeat=30.0))
         load = Load(router)
         async with asyncio.TaskGroup() as tasks:
             for number in range(50):
@@ -119,7 +119,7 @@ async def test_a_rolling_restart_under_load_loses_no_call() -> None:
                 await load.goes_on(100)
                 assert (await node.end())[0] == 0
                 port = int(node.address.rpartition(":")[2])
-                stack.push_async_callback((await start_node(port, heartbeat=BEAT_S)).end)
+                stack.push_async_callback((await start_node(port)).end)
             await load.goes_on(100)
             load.stop.set()
     assert load.unknown == 0

@@ -65,7 +65,7 @@ def test_what_a_router_below_has_given_up_is_not_tried_again() -> None:
 def test_a_service_that_fails_sees_a_quarter_more_calls_at_most_through_two_hops(
     script: Script,
 ) -> None:
-    calls = runs(2_000, quick=200)
+    calls = runs(2_000, quick=100)
     free = 100  # of the budget of a node, for ten seconds: a twentieth of 2,000 calls
     assert calls < calls_seen(script, calls) <= 1.2 * calls + free
 

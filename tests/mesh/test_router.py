@@ -24,6 +24,8 @@ from holon_actors.serving import OutcomeUnknown
 from tests.mesh.scripted import Listed
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.usefixtures("patient_links")
+
 began: list[str] = []
 
 

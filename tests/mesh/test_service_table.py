@@ -12,6 +12,7 @@ from holon_actors import FlowInputError
 from holon_actors.mesh.balancing import Balancer
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.service_table import KnownNode, ServiceTable
+from tests.support.soak import runs
 
 
 def table() -> ServiceTable:
@@ -78,7 +79,7 @@ def test_parameters_of_a_later_version_are_left_to_the_node() -> None:
 
 def test_nodes_that_have_come_and_gone_leave_nothing_behind() -> None:
     nodes = table()
-    for number in range(10_000):
+    for number in range(runs(10_000, quick=500)):
         node = known(nodes, f"n{number}", Offer(f"f{number}", "1"), Offer("common"))
         assert nodes.service(f"f{number}", None, 0.0) is not None
         assert nodes.service(f"s/f{number}", "1", 0.0) is not None

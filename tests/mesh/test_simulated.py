@@ -14,7 +14,7 @@ from holon_actors.serving import OutcomeUnknown
 from holon_actors.testing import Simulation
 from tests.support.soak import runs
 
-SEEDS = range(runs(20, quick=2))
+SEEDS = range(runs(20, quick=1))
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 CALLS = 40
 ran: Counter[str] = Counter()

@@ -126,8 +126,8 @@ class FlowConformance:
         assert (await way.call(Call(flow="add", input=1))).code is Code.OK
 
     async def test_a_flow_knows_the_time_that_its_caller_waits(self, serving: Serving) -> None:
-        answer = await (await serving()).call(Call(flow="surroundings", timeout=20.0))
-        assert 0 < answer.value["left"] < 20.1  # some protocols round it
+        answer = await (await serving()).call(Call(flow="surroundings", timeout=500.0))
+        assert 400 < answer.value["left"] < 510  # some protocols round it up
 
     async def test_calls_with_one_key_run_once(self, serving: Serving) -> None:
         way = await serving()
@@ -201,7 +201,7 @@ class Conformance(FlowConformance):
         way = await serving()
         under_way = asyncio.ensure_future(way.call(Call(flow="wait", input="drain")))
         await began("drain")
-        draining = asyncio.ensure_future(way.drain(20.0))
+        draining = asyncio.ensure_future(way.drain(30.0))
         await asyncio.sleep(0)
         answer = await way.call(Call(flow="add", input=1))
         assert answer.code is Code.DRAINING

@@ -39,8 +39,8 @@ async def server() -> AsyncIterator[FlowServer]:
     gate.clear()
     async with Engine(max_concurrency=1) as engine:
         flows = Catalog({"hold": hold, "echo": echo, "time_left": time_left})
-        clock = asyncio.get_running_loop().time
-        yield FlowServer(flows, engine, clock=clock, rng=random.Random(1))
+        # The clock stands still, so all calls fall into one window of the limit on drops.
+        yield FlowServer(flows, engine, clock=lambda: 0.0, rng=random.Random(1))
 
 
 async def test_work_whose_time_is_over_is_dropped_without_running(

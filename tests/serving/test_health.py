@@ -28,6 +28,12 @@ class Server:
         return await asyncio.to_thread(get, self.health.url + path)
 
 
+@pytest.fixture(autouse=True)
+def _patient_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy machine does not count as a blocked event loop."""
+    monkeypatch.setattr(health, "TURN_S", 30.0)
+
+
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
     started = Server()
@@ -47,8 +53,8 @@ async def test_a_server_that_drains_is_alive_and_not_ready(server: Server) -> No
 async def test_a_server_whose_event_loop_is_blocked_is_not_alive(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(health, "TURN_S", 0.05)
-    with ThreadPoolExecutor() as threads:
+    with monkeypatch.context() as meanwhile, ThreadPoolExecutor() as threads:
+        meanwhile.setattr(health, "TURN_S", 0.05)
         asking = threads.submit(get, f"{server.health.url}/healthz")
         status, text = asking.result()  # blocks the loop until the answer has come
     assert (status, text) == (503, "the event loop has been blocked for 0.05 s\n")

@@ -120,7 +120,7 @@ def test_versions_match_exactly_and_none_takes_the_last() -> None:
     assert catalog.find("add").version == "2"
     with pytest.raises(FlowNotServed, match=r"'add' has no version '3' here.* '1', '2'"):
         catalog.find("add", "3")
-    with pytest.raises(ConfigError, match="served already"):
+    with pytest.raises(ConfigError, match="already served"):
         catalog.add("add", add, version="2")
     catalog.remove("add", "2")
     assert catalog.find("add").version == "1"
@@ -176,4 +176,4 @@ async def test_a_validator_that_breaks_is_a_failure_and_holds_up_no_drain() -> N
         answers: list[Answer] = []
         assert server.begin(Call(flow="checked", input=1), answers.append) is None
         assert [answer.code for answer in answers] == [Code.FAILED]
-        assert await server.drain(1.0) == 0
+        assert await server.drain(30.0) == 0

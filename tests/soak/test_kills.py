@@ -83,7 +83,7 @@ class Load:
 
     async def _ask(self, ref: Any, question: Any) -> None:
         try:
-            async with asyncio.timeout(20) as patience:
+            async with asyncio.timeout(30) as patience:
                 await ref.ask(question, timeout=2.0)
         except HolonError:
             self.failed += 1
@@ -128,7 +128,7 @@ async def torment(
         assert await load.reach(name) == 0
         told: list[Any] = []
         watcher = system.spawn(Watcher, told, ref)
-        await ref.ask(Disorders(), timeout=5.0)  # it watches by now, as one follows the other
+        await ref.ask(Disorders(), timeout=30.0)  # it watches by now, as one follows the other
         await kill(nursery, name, rng.choice(["kill", "kill", "leave", "pause"]), told)
         assert [type(signal) for signal in told] == [Terminated]
         assert told[0].reason in {"node-lost", "stopped", "shutdown"}

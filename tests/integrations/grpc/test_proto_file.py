@@ -46,7 +46,7 @@ async def test_compiled_messages_are_those_of_the_server(
     assert protoc.main(["protoc", *options, "shop_flows.proto"]) == 0
     monkeypatch.syspath_prepend(tmp_path)
     made: Any = importlib.import_module("shop_flows_pb2")
-    monkeypatch.delitem(sys.modules, "shop_flows_pb2")
+    del sys.modules["shop_flows_pb2"]
     assert made.echo_stringReply(result={"x": 1}).result.x == 1
 
     async with (

@@ -194,7 +194,7 @@ async def test_a_server_that_is_not_there_is_unreachable_and_its_outcome_unknown
         silent.bind(("127.0.0.1", 0))
         async with GrpcClient(f"127.0.0.1:{silent.getsockname()[1]}") as client:
             with pytest.raises(GrpcServerUnreachable) as caught:
-                await client.call("zeros", 1, timeout=5)
+                await client.call("zeros", 1, timeout=30)
             assert caught.value.code is Code.OUTCOME_UNKNOWN
 
 
@@ -281,4 +281,4 @@ async def test_tls_lets_in_who_has_a_certificate(tmp_path: Path) -> None:
             assert await client.call("zeros", 1) == b"\0"
         async with GrpcClient(server.address, credentials=stranger) as client:
             with pytest.raises(GrpcServerUnreachable):
-                await client.call("zeros", 1, timeout=5)
+                await client.call("zeros", 1, timeout=30)

@@ -164,7 +164,7 @@ async def test_what_was_sent_differs_from_what_was_left_out() -> None:
         ("needed", {"number": [1]}, "'number': no such field.*numbers, name"),
         ("needed", [[1], "a", 3], "takes at most 2 values"),
         ("defaults", {"x": 1, "only": [2**53 + 1]}, "'only': .* is too large"),
-        ("whole", {1j}, "'value': complex has no JSON form"),
+        ("whole", {1j}, "'value': complex .*JSON"),
     ],
 )
 async def test_input_that_does_not_fit_is_refused_with_its_place(

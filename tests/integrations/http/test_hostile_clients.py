@@ -62,7 +62,7 @@ async def sent(served: HttpServer, data: bytes, end: bytes | None = None) -> byt
     reader, writer = await asyncio.open_connection("127.0.0.1", served.port)
     writer.write(data)
     try:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(30):
             return await (reader.read() if end is None else reader.readuntil(end))
     finally:
         writer.close()

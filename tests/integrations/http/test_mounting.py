@@ -83,7 +83,7 @@ def test_the_threads_of_a_mounted_server_end_with_its_event_loop() -> None:
     for _ in range(2):
         assert client.post("/flows/add", json={"x": 5}).json() == 6
     for thread in set(threading.enumerate()) - before:
-        thread.join(10.0)
+        thread.join(30.0)
         assert not thread.is_alive(), thread.name
     asyncio.run(server.stop())  # in yet another loop
 

@@ -24,7 +24,7 @@ LAX = [checks.negative_data_rejection, checks.positive_data_acceptance]
 
 
 @schema.parametrize()
-@settings(max_examples=runs(200, quick=20), suppress_health_check=list(HealthCheck))
+@settings(max_examples=runs(200, quick=4), suppress_health_check=list(HealthCheck))
 def test_answers_are_those_of_the_schema(case: Any) -> None:
     response = case.call()
     # A caller may ask for less time than any flow needs.

@@ -30,7 +30,7 @@ async def runner(topics: Topics, guarantee: Any) -> tuple[str, KafkaRunner]:
     return name, KafkaRunner(flow=same, guarantee=guarantee, **place)
 
 
-async def until_no_task_is_left() -> None:
+async def wait_until_no_task_is_left() -> None:
     """Each open connection has a task that reads it."""
     await until(lambda: asyncio.all_tasks() == {asyncio.current_task()})
     gc.collect()  # what was not closed warns now
@@ -63,7 +63,7 @@ async def test_a_runner_that_ends_as_it_gets_its_partitions_leaves_no_producer(
     _, found = await runner(topics, "exactly-once")
     async with found:
         pass
-    await until_no_task_is_left()
+    await wait_until_no_task_is_left()
 
 
 async def test_runners_that_end_while_the_broker_is_away_leave_no_task(
@@ -81,4 +81,4 @@ async def test_runners_that_end_while_the_broker_is_away_leave_no_task(
             await until(lambda: first.counts["done"] and second.counts["done"], within_s=120.0)
             broker.kill()
             await asyncio.gather(first.drain(0.0), second.drain(0.0))
-    await until_no_task_is_left()
+    await wait_until_no_task_is_left()

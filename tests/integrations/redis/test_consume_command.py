@@ -34,7 +34,7 @@ async def test_a_command_works_off_a_stream_and_ends_after_a_drain(
         assert said == {"flow": "note", "source": "notes", "group": "g"}
         await client.xadd("notes", {"data": '"hello"'})
         await client.xadd("notes", {"data": '""'})
-        await until_there(client, "notes.dead")
+        await wait_for_entry(client, "notes.dead")
         ((_, fields),) = await client.xrange("notes.dead")
         assert fields[b"error"] == b"ValueError: nothing to note"
     finally:
@@ -44,7 +44,7 @@ async def test_a_command_works_off_a_stream_and_ends_after_a_drain(
     assert (await client.xpending("notes", "g"))["pending"] == 0
 
 
-async def until_there(client: Redis, stream: str) -> None:
+async def wait_for_entry(client: Redis, stream: str) -> None:
     async with asyncio.timeout(30):
         while not await client.exists(stream):  # noqa: ASYNC110  # the server decides
             await asyncio.sleep(0.02)

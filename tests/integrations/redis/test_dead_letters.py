@@ -92,7 +92,7 @@ async def test_a_letter_that_somebody_has_dropped_meanwhile_is_named(
     async with RedisDeadLetters(**place) as letters:
         found = await letters.read()
         await letters.drop(found)
-        with pytest.raises(LetterNotFound, match="dropped meanwhile"):
+        with pytest.raises(LetterNotFound, match="already been dropped"):
             await letters.replay(found)
 
 

@@ -100,7 +100,7 @@ async def test_replicas_share_a_limit(stores: list[RedisStore]) -> None:
 
 @pytest.mark.parametrize("objects", [5, 1])
 async def test_a_lock_has_one_owner_and_its_tokens_grow(redis_url: str, objects: int) -> None:
-    locks = cycle([RedisLock(url=redis_url, name="report", ttl=5.0) for _ in range(objects)])
+    locks = cycle([RedisLock(url=redis_url, name="report", ttl=30.0) for _ in range(objects)])
     inside: list[int] = []
     tokens: list[int] = []
 
@@ -130,7 +130,7 @@ async def test_an_owner_that_gets_no_answer_loses_the_lock_when_its_time_is_over
 
     monkeypatch.setattr(Redis, "register_script", cut_off)
     with pytest.raises(LockLost):
-        async with asyncio.timeout(10.0), lock:
+        async with asyncio.timeout(30.0), lock:
             await asyncio.Event().wait()
 
 
@@ -208,7 +208,7 @@ async def test_an_actor_that_has_stopped_is_told_nothing_more(redis_url: str) ->
         await channels.subscribe("old news", listener)
         listener.stop()
         await listener.wait_stopped()
-        async with asyncio.timeout(10.0):
+        async with asyncio.timeout(30.0):
             while await channels.publish("old news", 1):  # noqa: ASYNC110  # nobody tells
                 await asyncio.sleep(0.01)
             await channels.subscribe("old news", listener)
@@ -227,7 +227,7 @@ async def test_a_channel_that_may_not_be_read_is_an_error(redis_url: str, client
     await client.acl_setuser("deaf", enabled=True, nopass=True, commands=["+@all"], channels=[])
     async with ActorSystem("radio") as system:
         place = redis_url.replace("redis://", "redis://deaf:any@")
-        async with asyncio.timeout(10.0), RedisPubSub(url=place) as channels:
+        async with asyncio.timeout(30.0), RedisPubSub(url=place) as channels:
             with pytest.raises(NoPermissionError):
                 await channels.subscribe("secrets", system.spawn(Listener, []))
 
@@ -248,16 +248,16 @@ async def test_compositions_have_their_own_limits(stores: list[RedisStore]) -> N
 async def test_who_gives_up_waiting_for_a_lock_leaves_no_connection(
     redis_url: str, client: Redis
 ) -> None:
-    async def until_connections(count: int) -> None:
+    async def wait_for_connections(count: int) -> None:
         while [each["name"] for each in await client.client_list()].count("late") != count:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
     late = RedisLock(url=f"{redis_url}?client_name=late", name="taken")
     async with RedisLock(url=redis_url, name="taken"):
         waiting = asyncio.ensure_future(late.__aenter__())
-        await until_connections(1)
+        await wait_for_connections(1)
         await end_tasks(waiting)
-        await until_connections(0)
+        await wait_for_connections(0)
     async with late as token:
         assert token > 1
 

@@ -89,13 +89,13 @@ async def test_a_stream_is_worked_off_also_after_a_failover(servers: Any) -> Non
             await client.xadd("mark", {"data": "0"})
             await client.wait(1, 5_000)  # until the replica has the dead letter
             servers.kill_primary()
-            await until_written(client)
+            await wait_until_written(client)
             await until(lambda: ran[1000], within_s=60.0)
     assert await client.xlen("dead") == 1
     await disconnect(client)
 
 
-async def until_written(client: Any) -> None:
+async def wait_until_written(client: Any) -> None:
     """Write an entry as soon as there is a primary again."""
     while True:
         try:
@@ -149,7 +149,7 @@ async def test_a_cluster_that_is_down_at_the_start_is_waited_for(tmp_path: Any) 
     try:
         async with RedisStreamConsumer(url=node.url, stream="in", group="g", flow=double) as found:
             await client.execute_command("CLUSTER ADDSLOTSRANGE", 0, 16_383)
-            await until_written(client)
+            await wait_until_written(client)
             await until(lambda: found.counts["done"])
     finally:
         await disconnect(client)

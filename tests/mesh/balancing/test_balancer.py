@@ -174,7 +174,7 @@ def test_a_change_of_one_endpoint_leaves_the_others_as_they_are() -> None:
 
 
 def test_settings_that_make_no_sense_are_refused() -> None:
-    with pytest.raises(ConfigError, match=r"BalancerSettings\(panic_share=2\): from 0 to 1"):
+    with pytest.raises(ConfigError, match=r"BalancerSettings\(panic_share=2\): .*from 0 to 1"):
         BalancerSettings(panic_share=2)
     with pytest.raises(ConfigError, match=r"BalancerSettings\(rest=nan\)"):
         BalancerSettings(rest=float("nan"))

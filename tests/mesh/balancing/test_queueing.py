@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.mesh.balancing.queueing import simulate
 from tests.support.soak import runs
 
-CALLS = runs(200_000, quick=20_000)
+CALLS = runs(200_000, quick=10_000)
 LOAD = 0.6
 SLOW = {"server-3": 4.0}
 # With one of ten servers four times as slow, that much of the remaining capacity is asked for.

@@ -212,6 +212,7 @@ class Announcing:
         await discovery.withdraw(node)
         await until(lambda: asyncio.all_tasks() <= before)
 
+    @pytest.mark.usefixtures("patient_links")
     async def test_a_router_calls_a_node_that_announces_itself(self, source: Source) -> None:
         discovery = source.discovery()
         async with (

@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import socket
 import subprocess
 import time
 import urllib.request
 from base64 import b64encode
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
+
+from tests.support.ports import free_ports
 
 __all__ = ["EtcdServer"]
 
@@ -32,7 +32,7 @@ class EtcdServer:
                 pytest.fail(objection)
             pytest.skip(objection)
         self._folder = folder
-        client, peer = _free_ports(2)
+        client, peer = free_ports(2)
         self.url = f"http://127.0.0.1:{client}"
         peer_url = f"http://127.0.0.1:{peer}"
         self._command = ["etcd", "--name", "n", "--data-dir", str(folder / "data")]
@@ -67,7 +67,7 @@ class EtcdServer:
     def call(self, method: str, **request: Any) -> Any:
         """Make a request over the gateway."""
         data = json.dumps(request).encode()
-        with _OPENER.open(f"{self.url}/v3/{method}", data, timeout=10) as answer:
+        with _OPENER.open(f"{self.url}/v3/{method}", data, timeout=30) as answer:
             return json.load(answer)
 
     def put(self, key: str, value: str) -> int:
@@ -78,11 +78,3 @@ class EtcdServer:
 
 def encoded(text: str) -> str:
     return b64encode(text.encode()).decode()
-
-
-def _free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        return [each.getsockname()[1] for each in sockets]
