@@ -59,7 +59,7 @@ async def test_calls_that_do_not_end_are_cancelled_and_counted(tmp_path: Path, n
     code, errors = await node.end()
     assert code == 1
     assert re.search(r'"message": "calls [^"]*cancelled[^"]*: 1"', errors)
-    assert ("a flow ignore" in errors) == (name == "ignore")
+    assert ("its cancellation" in errors) == (name == "ignore")
     assert await calling == (
         1,
         "",

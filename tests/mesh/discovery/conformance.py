@@ -11,6 +11,8 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Protocol
 
+import pytest
+
 from holon_actors import flow
 from holon_actors.mesh import Change, Discovery, MeshNode, NodeAddress, Router
 from tests.support.waiting import until
