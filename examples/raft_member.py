@@ -24,12 +24,12 @@ MEMBERS = {
 
 async def serve(name: str, members: dict[str, str], join: bool) -> None:
     """Take part until the process is told to end, or the member is out of service."""
-    folder = f"raft-data/{name}"
+    directory = f"raft-data/{name}"
     serving = asyncio.current_task()
     assert serving is not None
     # A leader that leaves hands over first; one that is killed is missed for half a second.
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, serving.cancel)
-    async with RaftGroup(name, members, KeyValue(), data_dir=folder, join=join) as group:
+    async with RaftGroup(name, members, KeyValue(), data_dir=directory, join=join) as group:
         await group.serve_forever()
 
 

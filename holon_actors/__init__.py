@@ -1,7 +1,8 @@
 """Holon: composable flows that run on supervised actors.
 
-Every public name can be imported from here. The module that defines a name is loaded when the name
-is first used, so `import holon_actors` costs nothing. The combinators are in `holon_actors.flows`.
+The main classes and most errors can be imported from here; the other public names are in the
+packages that the API reference lists. A name's module is loaded when you first use the name, so
+`import holon_actors` costs nothing. The combinators are in `holon_actors.flows`.
 """
 
 from typing import TYPE_CHECKING
@@ -107,6 +108,11 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         register_message as register_message,
         remotable as remotable,
     )
+    from holon_actors.distributed import (
+        Coordinator as Coordinator,
+        CoordinatorClient as CoordinatorClient,
+        Worker as Worker,
+    )
     from holon_actors.distributed.consensus import (
         ChangeRefused as ChangeRefused,
         CommandFailed as CommandFailed,
@@ -122,6 +128,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         ProposalTooLarge as ProposalTooLarge,
         QueryFailed as QueryFailed,
         RaftError as RaftError,
+        RaftGroup as RaftGroup,
         SessionExpired as SessionExpired,
         SnapshotCorrupted as SnapshotCorrupted,
         StoreBroken as StoreBroken,
@@ -129,6 +136,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
     from holon_actors.errors import (
         ConfigError as ConfigError,
         HolonError as HolonError,
+        LockLost as LockLost,
         MissingExtra as MissingExtra,
     )
     from holon_actors.flows import (
@@ -172,6 +180,11 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         probing as probing,
         using_clock as using_clock,
     )
+    from holon_actors.integrations.grpc import GrpcClient as GrpcClient, GrpcServer as GrpcServer
+    from holon_actors.integrations.http import HttpClient as HttpClient, HttpServer as HttpServer
+    from holon_actors.integrations.kafka import KafkaRunner as KafkaRunner
+    from holon_actors.integrations.redis import RedisStreamConsumer as RedisStreamConsumer
+    from holon_actors.mesh import MeshNode as MeshNode, Router as Router
     from holon_actors.runtime import (
         CpuTimeExceeded as CpuTimeExceeded,
         Engine as Engine,

@@ -1,7 +1,7 @@
 """The base class of all errors raised by Holon, and errors that belong to no single package.
 
-Each package defines errors of its own, derived from `HolonError` and, where one fits, from a
-built-in exception. Callers may catch either.
+Each package defines errors of its own, derived from `HolonError` and often also from a built-in
+exception. You can catch either.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from typing import Any
 
 from holon_actors.util.wire_names import wire_named
 
-# The other two are public as errors of Raft groups, and are here as `serving` needs them, too.
-__all__ = ["ConfigError", "HolonError", "MissingExtra"]
+# `RaftError` and `OutcomeUnknown` are public in `consensus`. They are here as `serving` needs them.
+__all__ = ["ConfigError", "HolonError", "LockLost", "MissingExtra", "ResultNotJson"]
 
 # The module that is public for these errors, and that pickles name.
 _RAFT_ERRORS = "holon_actors.distributed.consensus.errors"
@@ -19,7 +19,7 @@ _RAFT_ERRORS = "holon_actors.distributed.consensus.errors"
 
 @wire_named("holon_actors.errors.HolonError")
 class HolonError(Exception):
-    """Base of the errors that Holon itself raises. Exceptions of user code are passed on unchanged.
+    """Base class of the errors that Holon raises. Exceptions from your code propagate unchanged.
 
     Each error can be pickled, with its attributes.
     """
@@ -50,7 +50,7 @@ def _rebuild(cls: type[HolonError], args: tuple[Any, ...], facts: dict[str, Any]
 
 @wire_named("holon_actors.errors.ConfigError")
 class ConfigError(HolonError, ValueError):
-    """A setting is out of range or malformed. Correct the named setting and start again."""
+    """A setting is out of range or malformed. The message names the setting to correct."""
 
 
 @wire_named("holon_actors.errors.MissingExtra")
@@ -65,12 +65,20 @@ class MissingExtra(HolonError, ImportError):
 
 @wire_named("holon_actors.errors.ResultNotJson", "holon_actors.cli.errors.ResultNotJson")
 class ResultNotJson(HolonError, TypeError):
-    """A flow's result has no JSON form: return plain data, or convert it in the flow."""
+    """A flow's result cannot be serialized as JSON. Return plain data from the flow."""
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(f"the result is not JSON at {path}: {reason}")
         self.path = path
         self.reason = reason
+
+
+@wire_named("holon.LockLost")
+class LockLost(HolonError):
+    """A distributed lock expired while it was held, so another process may have acquired it.
+
+    This is the base class of the errors with this name that Redis locks and `KeyValue` locks raise.
+    """
 
 
 @wire_named("holon_actors.distributed.consensus.errors.RaftError")
@@ -82,12 +90,11 @@ class RaftError(HolonError):
 
 @wire_named("holon_actors.distributed.consensus.errors.OutcomeUnknown")
 class OutcomeUnknown(RaftError, TimeoutError):
-    """A command was sent to a Raft group but not answered in time. It may have been applied, or may
-    still be. Read the state before sending it again. `reason` says what is known.
+    """A Raft group did not respond to a command in time. The command may have been applied, or may
+    still be. Read the state before you send it again. `reason` describes what is known.
 
-    The error of flows that may have run and must not run again is derived from this one, so that
-    `except holon_actors.OutcomeUnknown` catches both. That makes it a `RaftError`, too, as this
-    class was released as one.
+    This is also the base class of `holon_actors.serving.OutcomeUnknown`, the error for a flow that
+    may have run and must not be retried. `except holon_actors.OutcomeUnknown` catches both.
     """
 
     __module__ = _RAFT_ERRORS
@@ -97,8 +104,8 @@ class OutcomeUnknown(RaftError, TimeoutError):
 
     def __init__(self, group: str, timeout_s: float, reason: str) -> None:
         super().__init__(
-            f"it is not known what came of the command to the Raft group {group}"
-            f" within {timeout_s:g} s: {reason}"
+            f"the outcome of the command to the Raft group {group} is unknown"
+            f" after {timeout_s:g} s: {reason}"
         )
         self.group = group
         self.timeout_s = timeout_s

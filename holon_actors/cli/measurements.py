@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import statistics
+import math
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -157,22 +158,28 @@ async def future_and_callback(count: int) -> float:
 async def spawn(count: int) -> float:
     async with ActorSystem("bench") as system:
         started = time.perf_counter()
-        for _ in range(count):
-            system.spawn(Echo)
+        for number in range(count):
+            last = system.spawn(Echo)
+            last.tell(number)
+        await last.ask(0, math.inf)  # actors run in the order in which they got a message
         return time.perf_counter() - started
+
+
+async def do_nothing() -> None:
+    pass
 
 
 async def task_each(count: int) -> float:
     started = time.perf_counter()
     async with asyncio.TaskGroup() as group:
         for _ in range(count):
-            group.create_task(asyncio.sleep(0))
+            group.create_task(do_nothing())
     return time.perf_counter() - started
 
 
 def engine(isolation: Isolation) -> Timed:
     async def run(count: int) -> float:
-        async with Engine(max_concurrency=2, queue_size=count) as runs:
+        async with Engine() as runs:
             noop = flow(nothing)
             started = time.perf_counter()
             submitted = [runs.submit(noop, None, isolation=isolation) for _ in range(count)]
@@ -183,7 +190,7 @@ def engine(isolation: Isolation) -> Timed:
 
 
 async def thread_pool(count: int) -> float:
-    with ThreadPoolExecutor(2) as pool:
+    with ThreadPoolExecutor() as pool:
         started = time.perf_counter()
         submitted = [pool.submit(nothing) for _ in range(count)]
         for future in submitted:
@@ -207,7 +214,7 @@ def _works() -> Iterator[Work]:
     for isolation in isolations:
         yield Work(
             name=f"engine, {isolation}",
-            count=20_000,
+            count=10_000,
             ours=engine(isolation),
             limit_name="ThreadPoolExecutor",
             limit=thread_pool,

@@ -61,6 +61,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         reduce as reduce,
     )
     from holon_actors.flows.combinators.pacing import (
+        TurnStore as TurnStore,
         batch as batch,
         debounce as debounce,
         throttle as throttle,
@@ -70,6 +71,9 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         pipe as pipe,
     )
     from holon_actors.flows.combinators.sharing import rate_limit as rate_limit
+    from holon_actors.flows.combinators.sharing import (
+        ResultStore as ResultStore,
+    )
     from holon_actors.flows.combinators.timing import (
         timeout as timeout,
     )

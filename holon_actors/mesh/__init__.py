@@ -22,6 +22,7 @@ from holon_actors.mesh.errors import (
 )
 from holon_actors.mesh.node import MeshNode, call
 from holon_actors.mesh.router import Router
+from holon_actors.serving import OutcomeUnknown, StreamNeeded
 
 __all__ = [
     "BalancerSettings",
@@ -36,11 +37,13 @@ __all__ = [
     "MeshNode",
     "NoHealthyEndpoint",
     "NodeAddress",
+    "OutcomeUnknown",
     "PeerDiscovery",
     "Router",
     "ServiceNotFound",
     "ServiceOverloaded",
     "StaticDiscovery",
+    "StreamNeeded",
     "ZeroconfDiscovery",
     "call",
 ]

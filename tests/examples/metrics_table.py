@@ -1,10 +1,11 @@
-"""Makes the table of all metrics in `docs/observability.md`, from their declarations.
+"""Makes the list of all metrics in `docs/observability.md`, from their declarations.
 
 `make reference` writes it.
 """
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,20 +14,20 @@ from holon_actors.distributed.consensus import metrics as raft
 from holon_actors.distributed.coordinator import metrics as coordinator
 from holon_actors.integrations.consuming import metrics as consumers
 from holon_actors.mesh import metrics as mesh
-from holon_actors.metric_values import Metric
 from holon_actors.runtime import metrics as engine
 from holon_actors.serving import metrics as flows
+from holon_actors.telemetry.metric_values import Metric
 
 __all__ = ["ALL_METRICS", "PAGE", "written"]
 
 METRICS_BY_PART: dict[str, tuple[Metric, ...]] = {
-    "Actors and links": actors.METRICS,
-    "Engines": engine.METRICS,
-    "Served flows": flows.METRICS,
-    "Mesh": mesh.METRICS,
-    "Coordinator": coordinator.METRICS,
-    "Raft": raft.METRICS,
-    "Consumers": consumers.METRICS,
+    "Actor and link metrics": actors.METRICS,
+    "Engine metrics": engine.METRICS,
+    "Served flow metrics": flows.METRICS,
+    "Mesh metrics": mesh.METRICS,
+    "Coordinator metrics": coordinator.METRICS,
+    "Raft metrics": raft.METRICS,
+    "Consumer metrics": consumers.METRICS,
 }
 ALL_METRICS = tuple(metric for part in METRICS_BY_PART.values() for metric in part)
 
@@ -35,19 +36,20 @@ HEADING = "## All metrics\n"
 
 
 def written() -> str:
-    """The text of the page, with the present table at its end."""
+    """The text of the page, with the present list at its end."""
     before, _, _ = PAGE.read_text().partition(HEADING)
-    return "\n".join([before + HEADING, *_table(), ""])
+    return "\n".join([before + HEADING, *_entries(), ""])
 
 
-def _table() -> Iterator[str]:
-    yield "| metric | kind | labels | has |"
-    yield "|---|---|---|---|"
+def _entries() -> Iterator[str]:
+    yield "Each entry has the metric's name, its type and labels, and what it measures."
     for part, metrics in METRICS_BY_PART.items():
-        yield f"| **{part}** | | | |"
+        yield f"\n### {part}\n"
         for metric in metrics:
             labels = ", ".join(f"`{label}`" for label in metric.labels)
-            yield f"| `{metric.name}` | {metric.kind} | {labels} | {metric.meaning} |"
+            kind = f"{metric.kind} by {labels}" if labels else metric.kind
+            line = f"- `{metric.name}` ({kind}): {metric.meaning}"
+            yield textwrap.fill(line, 120, subsequent_indent="  ", break_on_hyphens=False)
 
 
 if __name__ == "__main__":

@@ -24,13 +24,8 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.examples.reference import PAGE as REFERENCE
-
 REPOSITORY = Path(__file__).parents[2]
-PAGES = [
-    REPOSITORY / "README.md",
-    *sorted(path for path in (REPOSITORY / "docs").glob("*.md") if path != REFERENCE),
-]
+PAGES = [REPOSITORY / "README.md", *sorted((REPOSITORY / "docs").glob("*.md"))]
 
 _BLOCK = re.compile(
     r"^(?:<!-- (?P<source>.+?) -->\n)?```(?P<language>\w+)\n(?P<text>.*?)^```$",

@@ -1,6 +1,6 @@
-"""Makes `docs/reference.md` from the public packages: their signatures and docstrings.
+"""Makes the pages in `docs/reference/` from the public packages: their signatures and docstrings.
 
-`make reference` writes it. The page has to be the same on every Python, so signatures show the
+`make reference` writes them. A page has to be the same on every Python, so signatures show the
 annotations of the source, and nothing is taken from classes of the standard library.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 import enum
 import inspect
 import re
+import textwrap
 from collections.abc import Iterator
 from functools import cache, cached_property
 from importlib import import_module
@@ -17,69 +18,162 @@ from typing import Any
 
 from holon_actors.flows import Flow
 
-__all__ = ["PAGE", "written"]
+__all__ = ["DIRECTORY", "PACKAGES", "written"]
 
-PAGE = Path(__file__).parents[2] / "docs" / "reference.md"
-PACKAGES = (
-    "holon_actors.flows",
-    "holon_actors.actors",
-    "holon_actors.runtime",
-    "holon_actors.mesh",
-    "holon_actors.distributed",
-    "holon_actors.distributed.consensus",
-    "holon_actors.distributed.consensus.machines",
-    "holon_actors.integrations.http",
-    "holon_actors.integrations.grpc",
-    "holon_actors.integrations.kafka",
-    "holon_actors.integrations.redis",
-    "holon_actors.testing",
-    "holon_actors.testing.models",
-    "holon_actors.blocking",
-    "holon_actors.viz",
-    "holon_actors.storage",
-    "holon_actors.errors",
-    "holon_transports",
-    "holon_actors.compat.thespian",
-    "holon_actors.compat.thespian.troupe",
-    "holon_actors.compat.thespian.transient",
-    "holon_actors.compat.thespian.initmsgs",
-)
-TITLE = """# API reference
+DIRECTORY = Path(__file__).parents[2] / "docs" / "reference"
 
-Signatures and docstrings of all public names. `make reference` writes this page: do not edit it.
+# By file name: the title of the page, and its packages below `holon_actors`.
+PAGES = {
+    "flows": ("Flows", "flows"),
+    "actors": ("Actors", "actors"),
+    "runtime": ("Engine", "runtime"),
+    "serving": ("Serving", "serving", "trace_context"),
+    "http": ("HTTP", "integrations.http"),
+    "grpc": ("gRPC", "integrations.grpc"),
+    "kafka": ("Kafka", "integrations.kafka"),
+    "redis": ("Redis", "integrations.redis"),
+    "mesh": ("Service mesh", "mesh"),
+    "distributed": ("Coordinators and workers", "distributed"),
+    "consensus": ("Raft", "distributed.consensus"),
+    "machines": (
+        "State machines",
+        "distributed.consensus.machines",
+        "distributed.consensus.machines.key_value",
+    ),
+    "testing": (
+        "Simulation",
+        *("testing", "testing.models", "testing.stateful", "testing.strategies"),
+    ),
+    "blocking": ("Blocking API", "blocking"),
+    "viz": ("Debugger, dashboard and metrics", "viz"),
+    "storage": ("Storage", "storage"),
+    "errors": ("Base errors", "errors"),
+    "transports": ("Transports", "holon_transports"),
+    "thespian": (
+        "Thespian compatibility",
+        "compat.thespian",
+        *(f"compat.thespian.{name}" for name in ("troupe", "transient", "initmsgs")),
+    ),
+}
+PACKAGES = {
+    page: tuple(name if name.startswith("holon_") else f"holon_actors.{name}" for name in names)
+    for page, (_, *names) in PAGES.items()
+}
 
-A name is imported from the package that it stands under. `holon_actors` has most of them too, so
-that `from holon_actors import Actor, ActorSystem, Engine, flow, flows` is all that most programs
-need. Combinators are called as `flows.map`, `flows.retry` and so on. Times are in seconds.
+# The names that most programs need: the page of each, and what it is for.
+MAIN_NAMES = {
+    "flow": ("flows", "Turn a function into a flow."),
+    "Flow": ("flows", "A typed function that you can compose, inspect and serve."),
+    "context": ("flows", "Pass values to every stage of a call."),
+    "FlowInputError": ("flows", "An input does not match the flow's type hints."),
+    "Engine": ("runtime", "Run flows concurrently, with limits and timeouts."),
+    "ErrorRecovery": ("runtime", "Let an engine retry failed executions."),
+    "ResourceLimits": ("runtime", "Limit the CPU and memory that an engine uses."),
+    "Actor": ("actors", "The base class of your actors."),
+    "ActorSystem": ("actors", "Spawn actors, and connect to other nodes."),
+    "ActorRef": ("actors", "Send messages to an actor with `tell` and `ask`."),
+    "message": ("actors", "Define a message that can be sent to other nodes."),
+    "Request": ("actors", "Declare the type of a message's reply."),
+    "Supervisor": ("actors", "Restart child actors that fail."),
+    "HttpServer": ("http", "Serve flows over HTTP."),
+    "HttpClient": ("http", "Call flows over HTTP."),
+    "GrpcServer": ("grpc", "Serve flows over gRPC."),
+    "KafkaRunner": ("kafka", "Run a flow on the records of a topic."),
+    "RedisStreamConsumer": ("redis", "Run a flow on the entries of a stream."),
+    "MeshNode": ("mesh", "Offer flows as services."),
+    "Router": ("mesh", "Call services, with load balancing and retries."),
+    "Coordinator": ("distributed", "Distribute jobs across workers."),
+    "CoordinatorClient": ("distributed", "Submit jobs from another process."),
+    "Worker": ("distributed", "Run the tasks of a coordinator."),
+    "RaftGroup": ("consensus", "Replicate a state machine."),
+    "HolonError": ("errors", "The base class of Holon's errors."),
+}
+INTRODUCTION = """# API reference
+
+These pages have the signatures and docstrings of all public names, by package.
+Times are in seconds.
+
+## Main names
+
+Most programs need only the following names. You can import all of them from `holon_actors`,
+along with [`flows`](flows.md), which has combinators such as `flows.map` and `flows.retry`.
 """
+GENERATED = "<!-- `make reference` writes this page from the docstrings. Do not edit it. -->"
+WIDTH = 120
 _SECTION = re.compile(r"(Args|Returns|Raises|Yields|Attributes):")
 _ENTRY = re.compile(r" {4}(\S.*?): (.*)")
 
 
-def written() -> str:
-    """The text of the page."""
-    modules = [import_module(name) for name in PACKAGES]
-    headings: dict[str, int] = {}
-    parts = [TITLE, ""]
-    contents = []
-    for module in modules:
-        links = []
-        parts += [f"## {module.__name__}", _markdown(inspect.getdoc(module) or "")]
+def written() -> dict[str, str]:
+    """Return the text of each page, by its file name."""
+    pages = {"index": _index(), **{page: _page(page) for page in PAGES}}
+    texts = {name: "\n\n".join(part.strip("\n") for part in page) for name, page in pages.items()}
+    return {
+        f"{name}.md": re.sub(r"\n{3,}", "\n\n", f"{text}\n\n{GENERATED}\n")
+        for name, text in texts.items()
+    }
+
+
+def _index() -> Iterator[str]:
+    yield INTRODUCTION
+    rows = [
+        f"| [`{name}`]({page}.md#{_anchor(_headings(page)[PACKAGES[page][0], name])}) | {use} |"
+        for name, (page, use) in MAIN_NAMES.items()
+    ]
+    yield "\n".join(["| Name | Use |", "|---|---|", *rows])
+    yield "## Packages"
+    yield "Import any other name from the package under which it is listed."
+    yield "\n".join(
+        _wrapped(f"- [{title}]({page}.md): {', '.join(f'`{name}`' for name in PACKAGES[page])}")
+        for page, (title, *_) in PAGES.items()
+    )
+
+
+def _page(page: str) -> Iterator[str]:
+    yield f"# {PAGES[page][0]} API"
+    for package in PACKAGES[page]:
+        module = import_module(package)
+        own = {name: text for (home, name), text in _headings(page).items() if home == package}
+        yield f"## {package}"
+        yield _markdown(inspect.getdoc(module) or "")
+        yield _wrapped(", ".join(f"[{name}](#{_anchor(text)})" for name, text in own.items()))
+        for name, heading in own.items():
+            yield f"### {heading}"
+            yield from _entry(name, getattr(module, name))
+
+
+@cache
+def _headings(page: str) -> dict[tuple[str, str], str]:
+    """Return the heading of each name of a page, by package and name. No two have the same anchor,
+    as GitHub and MkDocs would number them differently.
+    """
+    headings: dict[tuple[str, str], str] = {}
+    shown = set()
+    for package in PACKAGES[page]:
+        module = import_module(package)
         for name in sorted(module.__all__, key=lambda name: (name.lower(), name)):
-            if inspect.ismodule(getattr(module, name)):
-                continue  # it has a section of its own
-            parts += _entry(name, getattr(module, name))
-            repeated = headings.get(name.lower(), 0)
-            headings[name.lower()] = repeated + 1
-            links.append(f"[{name}](#{name.lower()}{f'-{repeated}' if repeated else ''})")
-        anchor = module.__name__.replace(".", "")
-        contents.append(f"**[{module.__name__}](#{anchor})**: {', '.join(links)}")
-    parts[1] = "\n\n".join(contents)
-    return re.sub(r"\n{3,}", "\n\n", "\n\n".join(part.strip("\n") for part in parts)) + "\n"
+            value = getattr(module, name)
+            if inspect.ismodule(value) or (name, id(value)) in shown:
+                continue
+            shown.add((name, id(value)))
+            is_taken = _anchor(name) in map(_anchor, headings.values())
+            kind = "function" if inspect.isroutine(value) else package.rpartition(".")[2]
+            headings[package, name] = f"{name} ({kind})" if is_taken else name
+    return headings
+
+
+def _anchor(heading: str) -> str:
+    return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+
+
+def _wrapped(line: str, indent: str = "") -> str:
+    indent = indent or ("  " if line.startswith("- ") else "")
+    return textwrap.fill(
+        line, WIDTH, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+    )
 
 
 def _entry(name: str, value: Any) -> Iterator[str]:
-    yield f"### {name}"
     if isinstance(value, type):
         yield from _class(name, value)
     elif inspect.isroutine(value):
@@ -90,19 +184,21 @@ def _entry(name: str, value: Any) -> Iterator[str]:
         yield _markdown(value.meta.description or "")
     else:
         shown = _annotation(str(value))
-        yield _code(f"{name}: {type(value).__name__}" if " at 0x" in shown else f"{name} = {shown}")
+        text = f"{name}: {type(value).__name__}" if " at 0x" in shown else f"{name} = {shown}"
+        yield _code(_wrapped(text, "    "))
 
 
 def _class(name: str, cls: type) -> Iterator[str]:
     if issubclass(cls, enum.Enum):
-        yield _code(f"{name}: {', '.join(cls.__members__)}")
+        yield _code(_wrapped(f"{name}: {', '.join(cls.__members__)}", "    "))
     else:
         constructor = _constructor(cls)
         bases = [base.__name__ for base in cls.__bases__ if base in _exported() or base in _ERRORS]
         kind = f"  # {' and '.join(bases)}" if bases else ""
         yield _code(f"{_signature(name, constructor) if constructor else f'class {name}'}", kind)
     yield _markdown(_documented(cls))
-    yield "\n".join(_member(member, value) for member, value in _members(cls))
+    for member, value in _members(cls):
+        yield from _member(name, member, value)
 
 
 _WRAPPERS = (property, cached_property, classmethod, staticmethod)
@@ -112,7 +208,7 @@ _ERRORS = (Exception, TimeoutError, ConnectionError, ValueError, LookupError, OS
 @cache
 def _exported() -> set[Any]:
     """Return the classes that have a heading of their own."""
-    modules = [import_module(name) for name in PACKAGES]
+    modules = [import_module(name) for names in PACKAGES.values() for name in names]
     values = [getattr(module, name) for module in modules for name in module.__all__]
     return {value for value in values if isinstance(value, type)}
 
@@ -150,16 +246,14 @@ def _members(cls: type) -> Iterator[tuple[str, Any]]:
                 yield name, value
 
 
-def _member(name: str, value: Any) -> str:
+def _member(owner: str, name: str, value: Any) -> Iterator[str]:
     read = isinstance(value, property | cached_property)
     wrapped = (getattr(value, place, None) for place in ("fget", "func", "__func__"))
     function = next((each for each in wrapped if each is not None), value)
-    title = name if read else _signature(name, function)
-    first, *rest = _markdown(inspect.getdoc(function) or "").split("\n")
-    return "\n".join(
-        [f"- **`{title}`**" + (f": {first}" if first else "")]
-        + [f"  {line}" if line else "" for line in rest]
-    )
+    yield f"#### {owner}.{name}"
+    if not read:
+        yield _code(_signature(name, function))
+    yield _markdown(inspect.getdoc(function) or "")
 
 
 _RECEIVERS = ("self", "cls", "_cls")
@@ -212,7 +306,7 @@ def _annotation(annotation: Any) -> str:
 
 def _code(text: str, kind: str = "") -> str:
     """Format a signature as a block. Long signatures get a line for each parameter."""
-    if len(text) > 96 and "(" in text:
+    if (len(text) > 96 or len(text + kind) > WIDTH) and "(" in text:
         head, _, rest = text.partition("(")
         inside, _, tail = rest.rpartition(")")
         lines = re.split(r", (?![^\[(]*[\])])", inside)
@@ -235,9 +329,12 @@ def _markdown(text: str) -> str:
             lines.append(f"  {line.strip()}")
         else:
             section = section and not line
+            if line.startswith("- ") and lines and not lines[-1].startswith(("- ", " ")):
+                lines.append("")  # MkDocs needs it before a list
             lines.append(line)
     return "\n".join(lines)
 
 
 if __name__ == "__main__":
-    PAGE.write_text(written())
+    for file, text in written().items():
+        (DIRECTORY / file).write_text(text)

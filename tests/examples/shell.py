@@ -22,7 +22,6 @@ import re
 import shlex
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -35,9 +34,10 @@ from unittest.mock import patch
 import psutil
 from click.testing import CliRunner
 
-from holon_actors.cli.local_cluster import LocalCluster
 from holon_actors.cli.main import cli
+from holon_actors.cli.servers.local_cluster import LocalCluster
 from tests.examples.pages import REPOSITORY, Block
+from tests.support.ports import free_ports
 
 NOT_RUN = {
     "make test": "it would run itself",
@@ -161,9 +161,7 @@ class Shell:
 
     def _free_port(self, found: re.Match[str]) -> str:
         if found[0] not in self._ports:
-            with socket.socket() as held:
-                held.bind(("127.0.0.1", 0))
-                self._ports[found[0]] = str(held.getsockname()[1])
+            self._ports[found[0]] = str(free_ports(1)[0])
         return self._ports[found[0]]
 
 

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from tests.examples.pages import REPOSITORY
 
 PAGE = re.sub(r"```.*?```", "", (REPOSITORY / "ARCHITECTURE.md").read_text(), flags=re.DOTALL)
-FOLDERS = ("holon_actors", "transports", "tests", "docs", "examples", "benchmarks")
-PATHS = [f"/{path}" for folder in FOLDERS for path in (REPOSITORY / folder).rglob("*")]
+DIRECTORIES = ("holon_actors", "transports", "tests", "docs", "examples", "benchmarks")
 
 
-@pytest.mark.parametrize("name", sorted(set(re.findall(r"`([\w./]+(?:\.py|\.md|/))`", PAGE))))
-def test_a_file_or_folder_that_it_names_exists(name):
-    assert any(path.endswith(f"/{name.rstrip('/')}") for path in PATHS)
+def test_the_files_and_directories_that_it_names_exist():
+    paths = [f"/{path}" for name in DIRECTORIES for path in (REPOSITORY / name).rglob("*")]
+    named = set(re.findall(r"`([\w./]+(?:\.py|\.md|\.js|\.html|/))`", PAGE))
+    assert named
+    missing = [n for n in named if not any(path.endswith(f"/{n.rstrip('/')}") for path in paths)]
+    assert missing == []
+
+
+def test_it_is_short_enough_to_read_in_one_go():
+    assert len((REPOSITORY / "ARCHITECTURE.md").read_text().split()) <= 1_300

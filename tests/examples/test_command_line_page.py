@@ -8,10 +8,10 @@ import pytest
 from holon_actors.cli.attach.prompt import VERBS
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.main import COMMANDS, cli
+from holon_actors.cli.main import COMMANDS, TOPICS, cli
 from tests.examples.pages import REPOSITORY
 
-PAGE = (REPOSITORY / "docs" / "command-line.md").read_text().split("## What `--json` prints")[0]
+PAGE = (REPOSITORY / "docs" / "command-line.md").read_text().split("## JSON output")[0]
 RAFT = cli.get_command(None, "raft").commands
 CLUSTER = cli.get_command(None, "cluster").commands
 GROUPS = {"raft": RAFT, "cluster": CLUSTER}
@@ -20,64 +20,40 @@ EACH = [
     *(f"{group} {name}" for group, commands in GROUPS.items() for name in commands),
 ]
 
-OF_ALL = "### Options of all commands"
-OF_FLOWS = "### Options of `run` and `test`"
-OF_SYSTEMS = "### Options for a running system"
-OF_SERVERS = "### Options of `serve` and `node`"
-OF_SERVE = "### Options of `serve` alone"
-OF_CONSUME = "### Options of `consume`"
-OF_DASHBOARD = "### Options of `dashboard`"
-OF_CLUSTERS = "### Options of `worker` and `coordinator`"
-OWN = {
-    "worker": "- `holon worker [",
-    "coordinator": "- `holon coordinator` takes",
-    "cluster up": "- `holon cluster up",
-    "cluster status": "- `holon cluster status",
-    "cluster down": "- `holon cluster down",
-    "submit": "- `holon submit",
-    "jobs": "- `holon jobs` lists",
-    "call": "- `holon call SERVICE`",
-    "mesh": "- `holon mesh`",
-    "dlq": "### Options of `dlq`",
-    "run": "### `holon run`",
-    "test": "### `holon test`",
-    "debug": "### `holon debug`",
-    "inspect": "### `holon inspect` and",
-    "visualize": "### Options of `visualize`",
-    "keygen": "- `holon keygen DIR`",
-    "doctor": "- `holon doctor`",
-    "bench": "- `holon bench`",
+CONNECTION, NETWORK, SERVER = "Connection options", "Network options", "Server options"
+# The sections that a command shares with others. `holon NAME` is its own, where there is one.
+SHARED = {
+    "run": ("Options of `run` and `test`", "Running on a cluster"),
+    "test": ("Options of `run` and `test`",),
+    "serve": ("Options of `serve` and `node`", "HTTP and gRPC options", NETWORK, SERVER),
+    "node": ("Options of `serve` and `node`", NETWORK, SERVER),
+    "consume": ("Kafka and Redis consumers", SERVER),
+    "dlq": ("Kafka and Redis consumers",),
+    "dashboard": (CONNECTION, SERVER),
+    **dict.fromkeys(("worker", "coordinator"), (NETWORK, SERVER)),
+    **dict.fromkeys((*VERBS, "attach", "call", "mesh", "submit", "jobs"), (CONNECTION,)),
+    **{f"raft {name}": (CONNECTION,) for name in RAFT if name != "force-new-group"},
 }
-
-
-def options_in(start):
-    """The options that the section, row or paragraph has that begins with `start`."""
-    (after,) = PAGE.split(f"\n{start}")[1:]
-    end = r"^#+ " if start.startswith("#") else r"^(- |\||$)"
-    text = re.split(end, after, maxsplit=1, flags=re.MULTILINE)[0]
-    rows = re.findall(r"^\| (`--.*?) \|", text, re.MULTILINE) if start.startswith("#") else [text]
-    return set(re.findall(r"`(--[a-z-]+)", " ".join(rows)))
+SECTIONS = dict(re.findall(r"^#+ ([^\n]+)\n(.*?)(?=^#+ |\Z)", PAGE, re.MULTILINE | re.DOTALL))
 
 
 def documented(name):
-    found = options_in(OF_ALL)
-    if name in ("run", "test"):
-        found |= options_in(OF_FLOWS)
-    if name in VERBS or name == "attach" or name.startswith("raft "):
-        found |= options_in(OF_SYSTEMS) if name != "raft force-new-group" else set()
-        return found | options_in(f"| `{name} ")
-    if name == "dashboard":
-        return found | options_in(OF_SYSTEMS) | options_in(OF_DASHBOARD)
-    if name == "consume":
-        return found | options_in(OF_CONSUME)
-    if name in ("serve", "node"):
-        found |= options_in(OF_SERVE) if name == "serve" else set()
-        return found | options_in(OF_SERVERS) - {"--mesh" if name == "node" else "--port"}
-    if name in ("worker", "coordinator"):
-        found |= options_in(OF_CLUSTERS)
-    if name in ("call", "mesh", "submit", "jobs"):
-        found |= options_in(OF_SYSTEMS)
-    return found | options_in(OWN[name])
+    """The options in the tables of a command's sections, and in the rows that name the command."""
+    titles = ("Common options", *SHARED.get(name, ()))
+    text = "".join(SECTIONS[title] for title in titles) + SECTIONS.get(f"`holon {name}`", "")
+    cells = re.findall(r"^\| (`--.*?) \|", text, re.MULTILINE)
+    for commands, cell in re.findall(r"^\| (`\w[^|]*) \| (`--.*?) \|", PAGE, re.MULTILINE):
+        if f"`{name}`" in commands:
+            cells.append(cell)
+    of_the_other = {"node": "--mesh", "serve": "--port"}.get(name)  # they share a row
+    return set(re.findall(r"`(--[a-z-]+)", " ".join(cells))) - {of_the_other}
+
+
+def test_the_table_of_commands_is_grouped_like_the_help():
+    _, *parts = re.split(r"\| \*\*(.+)\*\* \| \|", SECTIONS["Command line"])
+    groups = zip(parts[::2], parts[1::2], strict=True)
+    listed = {title: re.findall(r"`(\w+)`", rows) for title, rows in groups}
+    assert listed == {title: list(commands) for title, commands in TOPICS.items()}
 
 
 @pytest.mark.parametrize("name", EACH)

@@ -24,4 +24,4 @@ def test_the_settings_of_links_are_shown_with_their_defaults():
 
 
 def test_the_version_of_the_link_protocol_is_that_of_the_code():
-    assert f"link protocol, which is {PROTOCOL} now" in PAGE
+    assert f"link protocol, which is {PROTOCOL}" in PAGE

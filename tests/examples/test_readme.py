@@ -4,31 +4,39 @@ from __future__ import annotations
 
 import re
 
-from tests.examples.pages import REPOSITORY, blocks
+import pytest
+
+from tests.examples.pages import REPOSITORY
 
 README = (REPOSITORY / "README.md").read_text()
 DOCS = REPOSITORY / "docs"
 
 
-def test_it_shows_a_flow_and_an_actor():
-    python = [b.text for b in blocks() if b.page == "README.md" and b.language == "python"]
-    for shown in ("@flow", "(Actor)"):
-        assert any(shown in text for text in python), shown
+def test_its_first_screen_runs_serves_and_spreads_one_flow():
+    first_screen = README.partition("\n## ")[0]
+    assert len(first_screen.splitlines()) <= 40
+    for shown in ("@flow", "$ holon run", "$ holon serve", "$ holon cluster up", "--partition"):
+        assert shown in first_screen
 
 
 def test_its_table_names_every_page_of_the_manual():
     rows = re.findall(r"^\| \[.+?\]\(docs/(.+?)\) \| .+ \|$", README, re.MULTILINE)
-    assert sorted(rows) == sorted(path.name for path in DOCS.glob("*.md"))
+    assert sorted(rows) == sorted(
+        [*(path.name for path in DOCS.glob("*.md")), "reference/index.md"]
+    )
 
 
 def test_its_figures_are_those_of_the_page_on_performance():
-    _, table = README.split("| work | Holon | beside it | ratio |")
-    rows = table.split("\n\n")[0].splitlines()[2:]
-    measured = (DOCS / "performance.md").read_text().splitlines()
+    table = README.partition("| Benchmark | Holon | Compared with | Its result | Ratio |")[2]
+    rows = [row.strip("| ").split(" | ") for row in table.split("\n\n")[0].splitlines()[2:]]
+    measured = (DOCS / "performance.md").read_text()
     assert rows
-    assert set(rows) <= set(measured)
+    for _, ours, _, theirs, ratio in rows:
+        assert f"{ours} |" in measured
+        assert f"| {theirs} | {ratio} |" in measured
 
 
-def test_the_make_targets_that_it_names_exist():
-    targets = re.findall(r"^([a-z]+):", (REPOSITORY / "Makefile").read_text(), re.MULTILINE)
-    assert set(re.findall(r"`make ([a-z]+)`", README)) <= set(targets)
+@pytest.mark.parametrize("page", ["README.md", "CONTRIBUTING.md", "ARCHITECTURE.md"])
+def test_the_make_targets_that_a_page_names_exist(page):
+    targets = re.findall(r"^([a-z-]+):", (REPOSITORY / "Makefile").read_text(), re.MULTILINE)
+    assert set(re.findall(r"`make ([a-z-]+)", (REPOSITORY / page).read_text())) <= set(targets)

@@ -8,7 +8,8 @@ import os
 import secrets
 from types import TracebackType
 
-from holon_actors.errors import ConfigError, HolonError
+from holon_actors import errors
+from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.freeing import free
@@ -24,7 +25,7 @@ _logger = logging.getLogger("holon_actors")
 
 
 @wire_named("holon_actors.integrations.redis.lock.LockLost")
-class LockLost(HolonError, RuntimeError):
+class LockLost(errors.LockLost, RuntimeError):
     """The lock expired while it was held, because Redis could not be reached in time."""
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from holon_actors import errors
 from holon_actors.distributed.consensus.machines.errors import InvalidCommand
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
@@ -40,14 +41,16 @@ class Compacted(KeyValueError, LookupError):
     """
 
     def __init__(self, after: int, oldest: int) -> None:
-        super().__init__(f"events after revision {after} are forgotten up to revision {oldest}")
+        super().__init__(
+            f"cannot watch after revision {after}: the history is compacted up to revision {oldest}"
+        )
         self.after = after
         self.oldest = oldest
 
 
 @wire_named("holon_actors.distributed.consensus.machines.key_value.errors.LockBusy")
 class LockBusy(KeyValueError, TimeoutError):
-    """The lock did not become free within the time limit. Try again later."""
+    """The lock did not become free within the timeout. Retry later."""
 
     def __init__(self, name: str, timeout_s: float) -> None:
         super().__init__(f"lock {name!r} did not become free within {timeout_s:g}s")
@@ -56,18 +59,18 @@ class LockBusy(KeyValueError, TimeoutError):
 
 
 @wire_named("holon_actors.distributed.consensus.machines.key_value.errors.LockLost")
-class LockLost(KeyValueError):
-    """The lock's lease has ended, or may have ended, before the guarded block did, so another
-    process may have held the lock.
+class LockLost(KeyValueError, errors.LockLost):
+    """The lock's lease expired or was revoked, or may have been, before the guarded block finished.
+    Another process may therefore have held the lock.
 
-    Writes made under `token` (None: the lock was never acquired) may have been refused by a
-    resource that checks fencing tokens. Without such checks they may conflict with the writes of
-    the other process.
+    A resource that checks fencing tokens may have rejected writes made under `token` (None: the
+    lock was never acquired). Without such checks, they may conflict with the writes of the other
+    process.
     """
 
     def __init__(self, name: str, token: int | None) -> None:
-        held = "while it was waited for" if token is None else f"while it was held as {token}"
-        super().__init__(f"the lease of lock {name!r} may have ended {held}")
+        held = "while waiting for it" if token is None else f"while it was held with token {token}"
+        super().__init__(f"the lease of lock {name!r} may have expired {held}")
         self.name = name
         self.token = token
 

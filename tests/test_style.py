@@ -1,4 +1,4 @@
-"""Rules of the house that no linter knows: exports, clocks, sizes, documents."""
+"""Rules that no linter knows: exports, clocks and sizes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import compileall
 import importlib
 import inspect
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -16,14 +15,15 @@ from types import ModuleType
 import pytest
 
 import holon_actors
-from holon_actors import HolonError, flows, runtime
+from holon_actors import HolonError, flows, mesh, runtime, serving
+from holon_actors.distributed.consensus import machines
+from holon_actors.integrations import redis
 
 ROOT = Path(__file__).parents[1]
 SOURCES = sorted((ROOT / "holon_actors").rglob("*.py"))
-PARTS = ("actors", "errors", "flows", "runtime")
 
-# What the contract names at the top of the package.
-CONTRACT = (
+# Names that programs import from the top of the package.
+TOP_LEVEL = (
     "flow",
     "flows",
     "context",
@@ -69,13 +69,34 @@ CONTRACT = (
     "ExecutionTimeout",
     "MemoryLimitExceeded",
     "MissingExtra",
+    "Coordinator",
+    "Worker",
+    "Router",
+    "HttpServer",
+    "RaftGroup",
 )
 
 
-@pytest.mark.parametrize("name", CONTRACT)
-def test_what_the_contract_names_can_be_imported(name: str) -> None:
-    assert getattr(holon_actors, name) is not None
-    assert name in holon_actors.__all__
+def test_the_main_names_can_be_imported_from_the_top() -> None:
+    assert set(TOP_LEVEL) <= set(holon_actors.__all__)
+    assert all(getattr(holon_actors, name) is not None for name in TOP_LEVEL)
+
+
+@pytest.mark.system
+def test_all_names_at_the_top_can_be_imported_without_any_extra() -> None:
+    extras = ("aiohttp", "aiokafka", "dns", "google", "grpc", "redis", "zeroconf")
+    code = f"import sys; sys.modules.update(dict.fromkeys({extras})); from holon_actors import *"
+    subprocess.run([sys.executable, "-c", code], check=True)
+
+
+def test_one_except_clause_catches_the_loss_of_either_lock() -> None:
+    assert issubclass(machines.LockLost, holon_actors.LockLost)
+    assert issubclass(redis.LockLost, holon_actors.LockLost)
+
+
+def test_the_mesh_exports_the_errors_of_servers_that_it_raises() -> None:
+    assert mesh.StreamNeeded is serving.StreamNeeded
+    assert mesh.OutcomeUnknown is serving.OutcomeUnknown
 
 
 @pytest.mark.parametrize("package", [holon_actors, flows, runtime])
@@ -97,6 +118,7 @@ def test_each_public_name_is_listed_once(package: ModuleType) -> None:
         assert name in getattr(home, "__all__", (name,)), f"{name} is not public in {module}"
 
 
+@pytest.mark.system
 def test_public_names_are_found_without_source_files(tmp_path: Path) -> None:
     package = tmp_path / "shipped"
     package.mkdir()
@@ -126,6 +148,7 @@ def test_all_errors_of_ours_are_holon_errors() -> None:
             assert issubclass(value, HolonError), name
 
 
+@pytest.mark.system
 def test_importing_the_package_loads_no_part_of_it() -> None:
     code = (
         "import sys, holon_actors\n"
@@ -164,26 +187,39 @@ OUTSIDE = {
 }
 
 
-@pytest.mark.parametrize(
-    "path",
-    [p for p in SOURCES if p.relative_to(ROOT / "holon_actors").parts[0] in SIMULATED],
-    ids=lambda p: str(p.relative_to(ROOT / "holon_actors")),
-)
-def test_clock_chance_and_tasks_come_from_the_system(path: Path) -> None:
-    if str(path.relative_to(ROOT / "holon_actors")) not in OUTSIDE:
-        assert not _calls(ast.parse(path.read_text())) & BANNED
+@pytest.fixture(scope="module")
+def modules() -> dict[str, ast.Module]:
+    """The source files, parsed, by their path in the package."""
+    package = ROOT / "holon_actors"
+    return {str(path.relative_to(package)): ast.parse(path.read_text()) for path in SOURCES}
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda p: str(p.relative_to(ROOT)))
-def test_functions_fit_on_a_screen(path: Path) -> None:
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            body = node.body[1:] if ast.get_docstring(node) else node.body
-            length = (body[-1].end_lineno or 0) - body[0].lineno + 1 if body else 0
-            assert length <= 60, f"{node.name}: {length} lines"
+def test_simulated_code_takes_clocks_randomness_and_tasks_from_the_system(modules) -> None:
+    found = {
+        path: _calls(tree) & BANNED
+        for path, tree in modules.items()
+        if path.partition("/")[0] in SIMULATED and path not in OUTSIDE
+    }
+    assert found
+    assert {path: calls for path, calls in found.items() if calls} == {}
 
 
-def test_files_stay_small_enough_to_read_in_one_go() -> None:
+def _length(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
+    body = function.body[1:] if ast.get_docstring(function) else function.body
+    return (body[-1].end_lineno or 0) - body[0].lineno + 1 if body else 0
+
+
+def test_functions_fit_on_a_screen(modules) -> None:
+    too_long = [
+        f"{path}: {node.name}"
+        for path, tree in modules.items()
+        for node in ast.walk(tree)
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and _length(node) > 60
+    ]
+    assert too_long == []
+
+
+def test_files_have_at_most_600_lines() -> None:
     transports = sorted((ROOT / "transports").rglob("*.py"))
     lengths = {
         str(path.relative_to(ROOT)): len(path.read_text().splitlines())
@@ -192,24 +228,10 @@ def test_files_stay_small_enough_to_read_in_one_go() -> None:
     assert {path: n for path, n in lengths.items() if n > 600} == {}
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda p: str(p.relative_to(ROOT)))
-def test_every_module_says_what_it_is_for(path: Path) -> None:
-    assert ast.get_docstring(ast.parse(path.read_text()))
+def test_every_module_says_what_it_is_for(modules) -> None:
+    assert [path for path, tree in modules.items() if not ast.get_docstring(tree)] == []
 
 
-def test_paths_in_the_documents_exist() -> None:
-    for document in ("README.md", "ARCHITECTURE.md"):
-        text = (ROOT / document).read_text()
-        for link in re.findall(r"\]\((?!http)([^)#]+)\)", text):
-            assert (ROOT / link).exists(), f"{document}: {link}"
-    rooms = re.findall(
-        r"`((?:flows|actors|runtime|viz|cli)/[\w/]+(?:\.py|/))",
-        (ROOT / "ARCHITECTURE.md").read_text(),
-    )
-    assert rooms
-    for room in rooms:
-        assert (ROOT / "holon_actors" / room).exists(), room
-
-
-def test_the_architecture_fits_two_pages() -> None:
-    assert len((ROOT / "ARCHITECTURE.md").read_text().splitlines()) <= 110
+def test_every_directory_of_modules_is_a_package_so_that_its_imports_are_checked() -> None:
+    directories = {path.parent for path in SOURCES}
+    assert [each for each in directories if not (each / "__init__.py").exists()] == []

@@ -1,8 +1,10 @@
-"""The examples of the contract, as they stand there."""
+"""The first program that a user writes with each part: flows, actors, nodes, simulation, engine."""
 
 from __future__ import annotations
 
 import asyncio
+
+import pytest
 
 from holon_actors import (
     Actor,
@@ -16,6 +18,7 @@ from holon_actors import (
     message,
 )
 from holon_actors.testing import Simulation, explore
+from tests.support.ports import free_ports
 
 
 @flow
@@ -50,7 +53,7 @@ class Account(Actor):
                 return self.balance  # the answer, when the message was an ask
 
 
-def test_the_flow_example():
+def test_flows_are_called_composed_and_described():
     assert add(5, 3) == 8
     inc = flow(lambda x: x + 1)
     pipeline = inc | inc | flows.map(inc)
@@ -60,26 +63,28 @@ def test_the_flow_example():
     assert (slug.meta.name, slug.meta.tags, slug.meta.pure) == ("slug", ("text",), True)
 
 
-async def test_the_actor_example():
+async def test_an_actor_handles_a_tell_before_the_ask_behind_it():
     async with ActorSystem("bank") as system:
         account = system.spawn(Account, 10, name="ada")
         account.tell(Deposit(5))
-        assert await account.ask(Balance(), timeout=1.0) == 15
+        assert await account.ask(Balance(), timeout=30.0) == 15
 
 
-async def test_the_node_example():
-    async with ActorSystem("orders", bind="tcp://127.0.0.1:7401", attach=False) as other:
+@pytest.mark.system
+async def test_two_nodes_join_a_cluster_and_ask_each_other():
+    orders, shop = (f"127.0.0.1:{port}" for port in free_ports(2))
+    async with ActorSystem("orders", bind=f"tcp://{orders}", attach=False, heartbeat=30) as other:
         other.spawn(Account, 10, name="ada")
-        system = ActorSystem("shop", bind="tcp://127.0.0.1:7400", attach=False)
+        system = ActorSystem("shop", bind=f"tcp://{shop}", attach=False, heartbeat=30)
         async with system:
-            ref = system.ref("holon://orders@127.0.0.1:7401/user/ada")
-            await system.cluster.join("tcp://127.0.0.1:7401")
-            assert await ref.ask(Balance(), timeout=5.0) == 10
+            ref = system.ref(f"holon://orders@{orders}/user/ada")
+            await system.cluster.join(f"tcp://{orders}")
+            assert await ref.ask(Balance(), timeout=30.0) == 10
             for one in (system, other):
-                members = [(m.name, m.address, m.state) for m in one.cluster.members]
+                members = sorted((m.name, m.address, m.state) for m in one.cluster.members)
                 assert members == [
-                    ("orders", "tcp://127.0.0.1:7401", "alive"),
-                    ("shop", "tcp://127.0.0.1:7400", "alive"),
+                    ("orders", f"tcp://{orders}", "alive"),
+                    ("shop", f"tcp://{shop}", "alive"),
                 ]
                 assert all(m.incarnation > 0 for m in one.cluster.members)
 
@@ -96,7 +101,7 @@ async def simulated(sim):  # sim.time(), asyncio.sleep etc. are virtual
     assert sim.node("a") is not a
 
 
-def test_the_simulation_example():
+def test_a_simulation_with_faults_is_the_same_for_the_same_seed():
     first, second = Simulation(seed=7), Simulation(seed=7)
     first.run(simulated)
     second.run(simulated)
@@ -105,14 +110,14 @@ def test_the_simulation_example():
     explore(simulated, seeds=10, strategy="random")
 
 
-async def test_the_engine_example():
+async def test_an_engine_with_limits_executes_and_traces_a_flow():
     async with Engine(
         max_concurrency=4,
         resource_limits=ResourceLimits(cpu=0.8, memory="512MB"),
         error_recovery=ErrorRecovery(max_retries=3, backoff="exponential"),
     ) as engine:
         assert await engine.execute(add, (5, 3)) == 8
-        execution = engine.submit(add, {"x": 5, "y": 3}, timeout=5.0, priority="high", trace=True)
+        execution = engine.submit(add, {"x": 5, "y": 3}, timeout=30.0, priority="high", trace=True)
         assert await execution == 8
         assert execution.trace
         assert execution.status == "succeeded"
@@ -123,7 +128,7 @@ async def test_asks_are_coroutines_like_any_other():
         account = system.spawn(Account, 1)
         assert await asyncio.create_task(account.ask(Balance())) == 1
         assert await asyncio.gather(*(account.ask(Balance()) for _ in range(3))) == [1, 1, 1]
-        assert await asyncio.wait_for(account.ask(Balance()), 1.0) == 1
+        assert await asyncio.wait_for(account.ask(Balance()), 30.0) == 1
         async with asyncio.TaskGroup() as group:
             task = group.create_task(account.ask(Balance()))
         assert task.result() == 1

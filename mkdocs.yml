@@ -1,0 +1,86 @@
+# The manual as a site with navigation and search: `make docs`, or `mkdocs serve` while you write.
+site_name: Holon
+site_description: Typed, composable flows that run on supervised actors.
+site_dir: build/site
+strict: true
+
+theme:
+  name: readthedocs
+  navigation_depth: 3
+
+plugins:
+  - search
+
+hooks:
+  - docs/site_hooks.py
+
+markdown_extensions:
+  - toc:
+      permalink: true
+
+exclude_docs: |
+  /site_hooks.py
+  __pycache__/
+
+not_in_nav: |
+  /repository/
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+nav:
+  - Home: index.md
+  - Learn:
+      - Tutorial: tutorial.md
+      - Flows: flows.md
+      - Engine: engine.md
+      - Actors: actors.md
+      - Migration: migration.md
+  - Build:
+      - HTTP and gRPC: serving.md
+      - Kafka: kafka.md
+      - Redis: redis.md
+      - Coordinators and workers: cluster.md
+      - Service mesh: mesh.md
+      - Nodes and membership: nodes.md
+      - Raft: raft.md
+      - Retries: retries.md
+      - Debugging: debugging.md
+      - Simulation: simulation.md
+  - Operate:
+      - Deployment: deploy.md
+      - Upgrading: upgrading.md
+      - Security: security.md
+      - Observability: observability.md
+      - Dashboard: dashboard.md
+      - Operating Raft: raft-operation.md
+  - Look up:
+      - Command line: command-line.md
+      - Performance: performance.md
+  - API reference:
+      - Overview: reference/index.md
+      - Flows: reference/flows.md
+      - Actors: reference/actors.md
+      - Engine: reference/runtime.md
+      - Serving: reference/serving.md
+      - HTTP: reference/http.md
+      - gRPC: reference/grpc.md
+      - Kafka: reference/kafka.md
+      - Redis: reference/redis.md
+      - Service mesh: reference/mesh.md
+      - Coordinators and workers: reference/distributed.md
+      - Raft: reference/consensus.md
+      - State machines: reference/machines.md
+      - Simulation: reference/testing.md
+      - Blocking API: reference/blocking.md
+      - Debugger, dashboard and metrics: reference/viz.md
+      - Storage: reference/storage.md
+      - Base errors: reference/errors.md
+      - Transports: reference/transports.md
+      - Thespian compatibility: reference/thespian.md
+  - Contribute:
+      - Contributing: repository/CONTRIBUTING.md
+      - Architecture: repository/ARCHITECTURE.md

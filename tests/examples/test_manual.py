@@ -1,0 +1,133 @@
+"""The text of the manual: links, excerpts, line lengths, the reference, and the field's terms."""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from importlib import import_module
+
+import pytest
+
+import holon_actors
+from tests.examples import reference
+from tests.examples.pages import PAGES, REPOSITORY, blocks
+from tests.examples.shell import commands
+
+BLOCKS = blocks()
+EXCERPTS = [b for b in BLOCKS if b.language == "python" and b.source and not b.saved_as]
+TESTED_ELSEWHERE = [block for block in BLOCKS if block.source.startswith("run by ")]
+ALL_PAGES = [
+    *PAGES,
+    *sorted(reference.DIRECTORY.glob("*.md")),
+    *(REPOSITORY / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benchmarks/README.md")),
+]
+
+# What a reader searches for, and the pages that must have it in a heading.
+TERMS = {
+    "backpressure": ("actors.md", "engine.md", "serving.md"),
+    "graceful shutdown": ("actors.md", "engine.md", "serving.md"),
+    "failover": ("cluster.md", "raft-operation.md"),
+    "dead-letter queue": ("kafka.md", "redis.md"),
+    "circuit breaker": ("mesh.md",),
+    "rebalance": ("kafka.md",),
+    "concurrency": ("engine.md", "cluster.md"),
+}
+
+
+def named(block):
+    return f"{block.page}[{block.number}]"
+
+
+def relative(path):
+    return str(path.relative_to(REPOSITORY))
+
+
+@cache
+def prose(path):
+    return re.sub(r"^```.*?^```$", "", path.read_text(), flags=re.MULTILINE | re.DOTALL)
+
+
+@cache
+def headings(path):
+    return re.findall(r"^#+ (.+)$", prose(path).lower(), re.MULTILINE)
+
+
+@cache
+def anchors(path):
+    return {re.sub(r"[^\w\- ]", "", heading).replace(" ", "-") for heading in headings(path)}
+
+
+@pytest.mark.parametrize("block", EXCERPTS, ids=named)
+def test_an_excerpt_is_part_of_its_file(block):
+    assert block.text in (REPOSITORY / block.source).read_text()
+
+
+@pytest.mark.parametrize("block", TESTED_ELSEWHERE, ids=named)
+def test_commands_with_a_test_of_their_own_are_in_it(block):
+    test = (REPOSITORY / block.source.removeprefix("run by ")).read_text()
+    for command in commands(block.text):
+        assert command.line.split()[1] in test
+
+
+@pytest.mark.parametrize("path", PAGES, ids=lambda path: path.name)
+def test_commands_are_in_blocks_that_are_run(path):
+    fences = re.findall(r"^```(.*)\n(.*?)^```$", path.read_text(), re.MULTILINE | re.DOTALL)
+    for language, text in fences:
+        assert language, f"which language is it? {text}"
+        assert language == "console" or not text.startswith("$ "), text
+
+
+@pytest.mark.parametrize("path", ALL_PAGES, ids=relative)
+def test_links_lead_somewhere(path):
+    broken = []
+    for link, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", prose(path)):
+        target = (path.parent / link).resolve() if link else path
+        if not target.exists() or (anchor and anchor not in anchors(target)):
+            broken.append(f"{link}#{anchor}")
+    assert broken == []
+
+
+@pytest.mark.parametrize("path", ALL_PAGES, ids=relative)
+def test_lines_have_at_most_120_columns(path):
+    assert [line for line in path.read_text().splitlines() if len(line) > 120] == []
+
+
+@pytest.mark.parametrize(("term", "pages"), TERMS.items())
+def test_a_term_of_the_field_is_a_heading_of_the_pages_that_explain_it(term, pages):
+    found = [path.name for path in PAGES if any(term in heading for heading in headings(path))]
+    assert set(pages) <= set(found)
+
+
+@pytest.mark.parametrize("path", PAGES, ids=relative)
+def test_a_page_has_no_word_that_the_glossary_replaces(path):
+    private = r"\b(?:anew|folders?|processor time|under way|whoever|whole numbers?|ways in)\b"
+    assert re.findall(private, prose(path), re.IGNORECASE) == []
+
+
+def test_the_reference_is_made_from_the_docstrings():
+    files = {path.name: path.read_text() for path in reference.DIRECTORY.iterdir()}
+    up_to_date = files == reference.written()
+    assert up_to_date, "it is out of date: make reference"
+
+
+def test_the_main_names_of_the_reference_can_be_imported_from_the_top():
+    assert set(reference.MAIN_NAMES) <= set(holon_actors.__all__)
+
+
+def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
+    packages = [name for names in reference.PACKAGES.values() for name in names]
+    public = {name for package in packages for name in import_module(package).__all__}
+    sources = [
+        *(REPOSITORY / "holon_actors").rglob("*.py"),
+        *(REPOSITORY / "transports").rglob("*.py"),
+    ]
+    classes = {name for path in sources for name in re.findall(r"\nclass (\w+)", path.read_text())}
+    code = " ".join(span for path in PAGES for span in re.findall(r"`([^`]+)`", prose(path)))
+    of_examples = {"Tally"}
+    assert set(re.findall(r"\b[A-Z]\w+", code)) & classes - public - of_examples == set()
+
+
+def test_the_image_in_the_deployment_files_has_the_version_of_the_package():
+    docs, version = REPOSITORY / "docs", holon_actors.__version__
+    assert set(re.findall(r"/holon:(\S+)", (docs / "deploy.md").read_text())) == {version}
+    assert f'newTag: "{version}"' in (docs / "deploy/kubernetes/kustomization.yaml").read_text()
