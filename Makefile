@@ -1,9 +1,11 @@
 # Everything a newcomer or CI runs. Each target prepares what it needs; nothing is set up by hand.
 #
 #   make demo     PYTHON=/path/to/python3.12   use this interpreter
-#   make test     ARGS="-k retry"              hand arguments to pytest
+#   make test     ARGS="-k retry"              pass arguments to pytest
 #   make test     WORKERS=0                    one test at a time, in one process
-#   make soak     SOAK=5                       five times as many seeds as continuous integration tries
+#   make test     ARGS=--random-order          shuffle the tests
+#   make test-services SERVICE=kafka           only the tests that need this service
+#   make soak     SOAK=5                       five times the full number of seeds
 
 SHELL := /bin/sh
 VENV ?= .venv
@@ -11,27 +13,47 @@ ARGS ?=
 WORKERS ?= 2
 BIN := $(VENV)/bin
 SOAK ?= 50
-SOAKED := tests/soak tests/planted tests/promises tests/actors/cluster tests/distributed/consensus \
-	tests/distributed/test_backends.py tests/distributed/test_simulated_cluster.py
+SERVICE ?=
+PYTEST := $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
+LOCK := requirements-dev.txt
 PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet
 
-# Hundreds of tests start an interpreter. Each would compile the whole package anew.
+# Hundreds of tests start an interpreter. Without cached bytecode each would compile the whole package.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help demo services test check format lint types imports snippets reference pages pictures soak bench clean
+.PHONY: help demo services test test-system test-services test-all soak check format lint types imports
+.PHONY: docs snippets reference pages pictures lock bench clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "make %-9s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-14s %s\n", $$1, $$2}' Makefile
 
 demo: $(VENV)/.installed ## run a flow over real weather data on the actor engine
 	$(BIN)/holon run examples/weather.py --input examples/data/years.json --format table --trace
 
-test: $(VENV)/.installed-dev ## run all tests
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(ARGS)
+test: $(VENV)/.installed-dev ## run the quick tests: one process, virtual time
+	$(PYTEST) --tier quick $(ARGS)
 
-check: format lint types imports ## the whole gate; the last step is make test
-	$(MAKE) test
+test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and real time
+	$(PYTEST) --tier system --timeout 180 $(ARGS)
+
+# Ray may never connect in a process that has run many other tests, so its tests get their own.
+BACKENDS := tests/distributed/test_backends.py
+
+test-services: $(VENV)/.installed-dev ## run the tests with Kafka, Redis, etcd, Chromium, Dask and Ray
+ifneq ($(SERVICE),backends)
+	$(PYTEST) --tier services --timeout 300 $(addprefix --service ,$(SERVICE)) --ignore $(BACKENDS) $(ARGS)
+endif
+ifneq ($(filter backends,$(or $(SERVICE),backends)),)
+	$(BIN)/python -m pytest --timeout 300 $(BACKENDS) $(ARGS)
+endif
+
+test-all: test test-system test-services ## run all three tiers
+
+soak: $(VENV)/.installed-dev ## run the seeded tests with SOAK=50 times the full number of seeds, for hours
+	HOLON_SOAK=$(SOAK) HOLON_SOAK_SEEDS=10000 $(PYTEST) --timeout 7200 --seeded $(ARGS)
+
+check: format lint types imports docs test ## run the static checks and the quick tests
 
 format: $(VENV)/.installed-dev ## check the formatting
 	$(BIN)/ruff format --check .
@@ -45,24 +67,28 @@ types: $(VENV)/.installed-dev ## check the types, strictly
 imports: $(VENV)/.installed-dev ## check that imports point one way
 	$(BIN)/lint-imports
 
+docs: $(VENV)/.installed-dev ## build the manual as a site, in build/site
+	$(BIN)/mkdocs build --quiet
+
 snippets: $(VENV)/.installed-dev ## run what the manual shows
 	$(BIN)/python -m pytest -q tests/examples
 
-reference: $(VENV)/.installed-dev ## write the API reference anew, from the docstrings
+reference: $(VENV)/.installed-dev ## regenerate the API reference from the docstrings
 	$(BIN)/python -m tests.examples.reference
 	$(BIN)/python -m tests.examples.metrics_table
 
 pages: $(VENV)/.installed-dev ## write what programs and commands print into the manual
 	$(BIN)/python -m tests.examples.pages
 
-pictures: $(VENV)/.installed-dev ## take the pictures of the manual anew, with Chromium
+pictures: $(VENV)/.installed-dev ## retake the screenshots of the manual, with Chromium
 	$(BIN)/python -m tests.viz.dashboard.pictures
 
 services: $(VENV)/.installed-dev ## start a real Redis and a real Kafka, until Ctrl-C
 	@$(BIN)/python -m tests.support.services
 
-soak: $(VENV)/.installed-dev ## try SOAK=50 times as many seeds as continuous integration, for an hour or so
-	HOLON_SOAK=$(SOAK) HOLON_SOAK_SEEDS=10000 $(BIN)/python -m pytest --timeout 7200 $(SOAKED) $(ARGS)
+lock: $(VENV)/.installed-dev ## pin the development dependencies; ARGS=--upgrade moves them to the newest
+	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-annotate --custom-compile-command "make lock" \
+	    --extra dev --extra dask --extra ray --output-file $(LOCK) pyproject.toml $(ARGS)
 
 bench: $(VENV)/.installed-bench ## measure against peers
 	$(BIN)/python -m benchmarks $(ARGS)
@@ -77,8 +103,8 @@ $(VENV)/.installed: pyproject.toml | $(BIN)/python
 	$(PIP) install -e .
 	@touch $@
 
-$(VENV)/.installed-dev: pyproject.toml | $(BIN)/python
-	$(PIP) install -e '.[dev]'
+$(VENV)/.installed-dev: pyproject.toml $(LOCK) | $(BIN)/python
+	$(PIP) install -c $(LOCK) -e '.[dev]'
 	@touch $@ $(VENV)/.installed
 
 $(VENV)/.installed-bench: pyproject.toml | $(BIN)/python

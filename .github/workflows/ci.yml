@@ -1,0 +1,51 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  gate:
+    name: ${{ matrix.part }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - lint
+          - test
+          - system
+          - seeds
+          - lowest
+          - services kafka
+          - services redis
+          - services etcd
+          - services browser
+          - services diagrams
+          - services backends
+          - services hosts
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # some tests run earlier releases, which they take from the history
+      - uses: actions/setup-python@v5
+        with:
+          python-version: | # the last one is the default
+            3.13
+            3.12
+            3.11
+          cache: pip
+          cache-dependency-path: requirements-dev.txt
+      - if: matrix.part != 'services hosts'
+        run: .ci/run ${{ matrix.part }}
+      - if: matrix.part == 'services hosts' # network namespaces need root
+        run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.part }}
