@@ -49,9 +49,6 @@ class RetryLog:
         self._lock = Lock()
         self._throttles: dict[str, Throttle] = {}
 
-    def __reduce__(self) -> tuple[type[RetryLog], tuple[()]]:
-        return RetryLog, ()  # a flow takes its log to a worker process
-
     def write(self, flow: str, now: float, text: Callable[[], str]) -> None:
         """Log `text()`, or only count the retry if the flow is over its limit."""
         with self._lock:

@@ -63,3 +63,22 @@ def test_another_process_finds_the_same_names() -> None:
 def test_a_flow_with_a_name_goes_by_that() -> None:
     assert shared_name(flow(scale)) == "scale"
     assert shared_name((flow(scale) | abs).with_meta(name="size")) == "size"
+
+
+def test_compositions_keep_the_names_under_which_a_release_stored_their_results():
+    a = flow(abs)
+    released = {
+        "retry#98ea1cdfd9573d7d4e09c2e8": flows.retry(a),
+        "pipe#332faaaa9953d29680a461c3": a | a,
+        "map#bb1ab0da5f036aeeaea235c2": flows.map(a),
+        "parallel#2412c2acd17ce30eb762a716": flows.parallel(x=a, y=a),
+        "timeout#b5376e68514f41a8a3066293": flows.timeout(a, 1),
+        "memoize#040bb52443520f9b8ced640f": flows.memoize(a),
+        "batch#752b8a5a12d0cc4186de7d29": flows.batch(a, 4, 0.1),
+        "throttle#3f2466bfda1ab772ce87351a": flows.throttle(a, 1),
+        "debounce#7ca4c79472d96021af292fae": flows.debounce(a, 1),
+        "rate_limit#bb54756675205fbc991e6426": flows.rate_limit(a, "2/s"),
+        "race#bf853a4d777288d2a335b8af": flows.race([a, a]),
+        "split#8073a3cae2db32f3841211eb": flows.split(a, [a]),
+    }
+    assert [shared_name(each) for each in released.values()] == list(released)

@@ -60,7 +60,7 @@ class RetryBody(Body):
     flow: Flow[Any, Any]
     policy: RetryPolicy
     retry_on: ErrorTypes = Exception
-    log: RetryLog = field(default_factory=RetryLog, compare=False, repr=False)
+    log: RetryLog = field(default_factory=RetryLog, init=False, repr=False)
 
     @property
     def parts(self) -> tuple[Part, ...]:
