@@ -17,10 +17,22 @@ import pytest
 from click.testing import CliRunner
 
 from holon_actors.cli.main import cli
+from holon_actors.cli.options.configuration import VARIABLES
 from tests.support.fork_server import end_fork_server
 
 REPOSITORY = Path(__file__).parents[2]
-START = "import sys; from holon_actors.cli.main import main; sys.argv[0] = 'holon'; main()"
+# `holon`, except that a busy machine causes no timeout, progress bar or slow-handler warning.
+START = """
+import sys
+from holon_actors import ActorSystem
+from holon_actors.cli.attach import options
+from holon_actors.cli.main import main
+from holon_actors.cli.output import progress
+options._TIMEOUT_S = progress.PATIENCE_S = 40.0
+ActorSystem.__init__.__kwdefaults__["slow_handler"] = 40.0
+sys.argv[0] = "holon"
+main()
+"""
 
 
 def runner():
@@ -51,16 +63,30 @@ def _nothing_is_left(tmp_path_factory, monkeypatch):
     assert {*psutil.Process().children(recursive=True)} <= before
     left = set(threading.enumerate()) - threads
     for thread in left:
-        thread.join(timeout=5)  # one that is told to end, as rich's are, may still be doing so
+        thread.join(timeout=30)  # one that is told to end, as rich's are, may still be doing so
     assert not [thread for thread in left if thread.is_alive()]
     assert list(folder.iterdir()) == []
+
+
+@pytest.fixture(autouse=True)
+def _own_imports_and_environment(tmp_path, monkeypatch):
+    """Loading a flow file changes `sys.path` and `sys.modules`, and servers read variables."""
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    for variable in VARIABLES.values():
+        monkeypatch.delenv(variable, raising=False)
+        monkeypatch.delenv(f"{variable}_FILE", raising=False)
+    before = set(sys.modules)
+    yield
+    for name in sys.modules.keys() - before:
+        file = getattr(sys.modules[name], "__dict__", {}).get("__file__")
+        if str(file).startswith(str(tmp_path)):
+            del sys.modules[name]
 
 
 @pytest.fixture
 def holon(tmp_path, monkeypatch):
     """Run a command line in this process, from a folder of its own."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(sys, "path", list(sys.path))
 
     def run(*args, stdin=None):
         result = runner().invoke(cli, [str(arg) for arg in args], input=stdin)
@@ -80,9 +106,9 @@ def environment():
 def real_holon(tmp_path, environment):
     """Run a command line as a process of its own, from a folder of its own."""
 
-    def run(*args, stdin=None, python_options=()):
+    def run(*args, stdin=None, python_options=(), start=("-c", START)):
         ended = subprocess.run(
-            [sys.executable, *python_options, "-c", START, *map(str, args)],
+            [sys.executable, *python_options, *start, *map(str, args)],
             input=stdin,
             capture_output=True,
             text=True,

@@ -166,7 +166,7 @@ def test_plain_text_is_for_flows_that_accept_it(taker, text, value, tmp_path):
 
 
 def test_text_for_an_untyped_parameter_may_be_a_misspelt_file():
-    assert result(echo, "rows") == ("rows", ("'rows' is no file, and read as text",))
+    assert result(echo, "rows") == ("rows", ("'rows' is not a file, so it is read as text",))
 
 
 def test_a_file_is_read_even_when_its_name_looks_like_a_value(tmp_path):
@@ -178,9 +178,9 @@ def test_a_file_is_read_even_when_its_name_looks_like_a_value(tmp_path):
     (tmp_path / "ada").write_text('"bob"')
     value, (note,) = result(greet, "ada")
     assert value == "hello bob"
-    assert note == "'ada' is read as a file; for the text, give --input name=ada"
+    assert note == "'ada' is read as a file; for the text, pass --input name=ada"
     (tmp_path / "ada").write_text("Dear Ada")
-    with pytest.raises(InputRejected, match=r"not JSON.*; for the text, give --input name=ada"):
+    with pytest.raises(InputRejected, match=r"not JSON.*; for the text, pass --input name=ada"):
         result(greet, "ada")
 
 

@@ -33,7 +33,7 @@ def test_every_work_is_measured_against_its_limit(holon):
 def test_a_table_for_people_and_where_the_peers_are_measured(holon):
     ended = holon("bench", "--quick")
     assert ended.code == 0
-    assert ended.out.splitlines()[0].split("  ")[0].strip() == "work"
+    assert ended.out.splitlines()[0].split("  ")[0].strip() == "benchmark"
     assert "make bench" in ended.err
 
 

@@ -8,6 +8,7 @@ import click
 import psutil
 import pytest
 from holon_transports import EndpointRefused
+from holon_transports.endpoints import check_protected, parse_endpoint
 
 from holon_actors.cli.options.cluster import addresses_of, naming_key_options
 from holon_actors.cli.servers.local_cluster import Member
@@ -20,9 +21,9 @@ def test_addresses_are_separated_by_commas() -> None:
 
 
 def test_an_endpoint_that_needs_keys_names_the_options_for_them() -> None:
-    refused = EndpointRefused("tcp://example:1", "beyond this machine, and without keys")
+    text = "tcp://example.invalid:1"  # only parsed
     with pytest.raises(click.UsageError, match="--security and --authorized"), naming_key_options():
-        raise refused
+        check_protected(text, parse_endpoint(text), protected=False)
     with pytest.raises(EndpointRefused), naming_key_options():
         raise EndpointRefused("tcp://127.0.0.1:1", "permission denied")
 

@@ -27,8 +27,6 @@ def values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """Return a function that runs `holon node`, and returns the arguments of its `MeshNode`."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "flows.py").write_text(FLOWS)
-    for variable in VARIABLES.values():
-        monkeypatch.delenv(variable, raising=False)
 
     def run(*args: str) -> dict[str, Any]:
         found: dict[str, Any] = {}
@@ -111,11 +109,11 @@ def test_a_secret_may_stand_in_a_file_of_its_own(
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ('[node]\ndrain-timeot = "5s"', r"\[node\] has 'drain-timeot', which is no option of it"),
-        ('[node]\nconfig = "x"', r"'config', which is no option"),
-        ("[nod]\nport = 1", "'nod' is no command"),
-        ("port = 1", "'port' is no command"),
-        ("node = 1", r"'node' is no table: write \[node\]"),
+        ('[node]\ndrain-timeot = "5s"', r"\[node\] .*unknown option 'drain-timeot'"),
+        ('[node]\nconfig = "x"', r"unknown option 'config'"),
+        ("[nod]\nport = 1", "'nod' is not a command"),
+        ("port = 1", "'port' is not a command"),
+        ("node = 1", r"'node' is not a table: write \[node\]"),
         ("[node.port]\nx = 1", r"\[node\] has a table for 'port'"),
         ("[node", "holon.toml"),
     ],
@@ -144,7 +142,7 @@ def test_health_is_told_at_a_port_or_an_address(
 
 @pytest.mark.parametrize("text", ["80800", "-1", "x", "host:", ":80", "²", "localhost"])
 def test_a_health_address_that_is_none_is_refused(values: Any, text: str) -> None:
-    with pytest.raises(click.BadParameter, match="no port from 0 to 65535, and no HOST:PORT"):
+    with pytest.raises(click.BadParameter, match="port from 0 to 65535"):
         values("flows.py", "--port", "0", f"--health={text}")
 
 

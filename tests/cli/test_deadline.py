@@ -25,6 +25,7 @@ async def test_a_timeout_of_the_work_itself_is_its_own():
 
 def wait_for_ever():
     try:
+        signal.setitimer(signal.ITIMER_REAL, 0.01)  # the limit expires here, and not before
         threading.Event().wait()
     except Exception:  # noqa: BLE001  as a module that tries things may do
         raise AssertionError("stopped by something it can catch") from None
@@ -32,8 +33,8 @@ def wait_for_ever():
 
 def test_loading_that_takes_too_long_is_interrupted_and_named():
     handler = signal.getsignal(signal.SIGALRM)
-    late = r"loading 'x\.py' did not finish within 0\.01s"
-    with pytest.raises(FlowTimedOut, match=late), load_limit("loading 'x.py'", 0.01):
+    late = r"loading 'x\.py' did not finish within 30s"
+    with pytest.raises(FlowTimedOut, match=late), load_limit("loading 'x.py'", 30.0):
         wait_for_ever()
     assert signal.getsignal(signal.SIGALRM) is handler
 
@@ -63,8 +64,9 @@ def test_another_thread_loads_without_a_limit():
 @pytest.mark.parametrize("command", [("run",), ("test", "--test-cases", "cases.json")])
 def test_a_file_that_does_not_finish_loading_is_given_up_with_124(holon, write, command):
     write("cases.json", '[{"name": "a", "input": 1, "expected": 1}]')
-    write("stuck.py", "import threading\nthreading.Event().wait()\n")
+    expire = "signal.setitimer(signal.ITIMER_REAL, 0.01)"  # here, and not before
+    write("stuck.py", f"import signal, threading\n{expire}\nthreading.Event().wait()\n")
     name, *options = command
-    ended = holon(name, "stuck.py", *options, "--timeout", "20ms")
+    ended = holon(name, "stuck.py", *options, "--timeout", "30s")
     assert (ended.code, ended.out) == (124, "")
-    assert ended.err == "error: loading 'stuck.py' did not finish within 0.02s\n"
+    assert ended.err == "error: loading 'stuck.py' did not finish within 30s\n"

@@ -102,13 +102,13 @@ def test_conditions_and_tags(holon, file):
 @pytest.mark.parametrize(
     ("line", "code", "text"),
     [
-        ("jump", 2, "no command 'jump'"),
+        ("jump", 2, "unknown command 'jump'"),
         ("break shuot", 3, "did you mean 'shout'"),
-        ("break shout if (", 2, "is no Python"),
+        ("break shout if (", 2, "not valid Python"),
         ("break a b", 2, "break NODE"),
         ("clear 7", 2, "no breakpoint 7"),
         ("edit", 2, "edit VALUE"),
-        ("back", 2, "'back' is for recordings"),
+        ("back", 2, "'back' is only available in a recording"),
         ("case cases.json", 2, "the flow is paused"),
         ("to", 2, "to NODE"),
     ],
@@ -175,7 +175,7 @@ def test_a_flow_of_another_process_can_be_debugged_here(holon, write):
     )
     refused = holon("debug", file, "--input", "1")
     assert (refused.code, refused.out) == (2, "")
-    assert "a debugger sees its own process only" in refused.err
+    assert "isolation='process'" in refused.err
     assert holon("debug", file, "--input", "1", "--isolation", "thread").out.endswith("\n2\n")
 
 
@@ -198,7 +198,9 @@ def test_a_function_that_never_returns_does_not_keep_the_command_from_ending(rea
             threading.Event().wait()
         """,
     )
-    assert real_holon("debug", file, "--input", "1", "--timeout", "2s", stdin="step\n").code == 124
+    assert (
+        real_holon("debug", file, "--input", "1", "--timeout", "500ms", stdin="step\n").code == 124
+    )
 
 
 def test_the_spaces_in_a_condition_are_kept(holon, file):
@@ -215,7 +217,7 @@ def typing(start_holon):
     ours, theirs = pty.openpty()
     seen = ""
 
-    def until(text):
+    def wait_for(text):
         nonlocal seen
         while text not in seen:
             assert select.select([ours], [], [], 30)[0], seen
@@ -225,35 +227,35 @@ def typing(start_holon):
     def start(*args):
         process = start_holon("debug", *args, stdin=theirs, stdout=theirs, stderr=theirs)
         os.close(theirs)
-        return process, lambda line: os.write(ours, line.encode()), until
+        return process, lambda line: os.write(ours, line.encode()), wait_for
 
     yield start
     os.close(ours)
 
 
 def test_a_terminal_has_a_prompt_that_completes(typing, file):
-    process, write, until = typing(f"{file}:names", "--input", "ada")
-    until("names> ")
+    process, write, wait_for = typing(f"{file}:names", "--input", "ada")
+    wait_for("names> ")
     write("to sh\t\n")
-    until("shout> ")
+    wait_for("shout> ")
     write("nonsense\n")
-    until("no command 'nonsense'")
-    until("shout> ")
+    wait_for("unknown command 'nonsense'")
+    wait_for("shout> ")
     write("resu\t\n")
-    until('"ADA"')
+    wait_for('"ADA"')
     write("quit\n")
     assert process.wait(30) == 0
 
 
 def test_ctrl_c_leads_back_to_the_prompt_while_the_flow_runs_on(typing, file):
-    process, write, until = typing(f"{file}:stuck", "--input", "1")
-    until("stuck> ")
+    process, write, wait_for = typing(f"{file}:stuck", "--input", "1")
+    wait_for("stuck> ")
     write("resume\n")
-    until("begun")
+    wait_for("begun")
     process.send_signal(signal.SIGINT)
-    until("running> ")
+    wait_for("running> ")
     write("state\n")
-    until("running")
+    wait_for("running")
     write("quit\n")
     assert process.wait(30) == 0
 

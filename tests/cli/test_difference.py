@@ -3,10 +3,11 @@
 import json
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.cli.cases.difference import MISSING, Difference, Tolerance, differences
+from tests.support.soak import runs
 
 json_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(),
@@ -15,11 +16,13 @@ json_values = st.recursive(
 )
 
 
+@settings(max_examples=runs(100, quick=15))
 @given(json_values)
 def test_a_value_does_not_differ_from_its_copy(value):
     assert differences(value, json.loads(json.dumps(value))) == []
 
 
+@settings(max_examples=runs(100, quick=15))
 @given(json_values, json_values)
 def test_there_is_a_difference_one_way_exactly_when_there_is_one_the_other_way(a, b):
     assert bool(differences(a, b)) == bool(differences(b, a))

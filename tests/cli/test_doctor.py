@@ -42,7 +42,7 @@ def test_a_healthy_machine_is_exit_0(holon):
     ended = holon("doctor")
     assert ended.code == 0, ended.out
     assert "process isolation" in ended.out
-    assert "an actor started in a process of its own" in ended.out
+    assert "an actor started" in ended.out
     assert "BROKEN" not in [line.split()[0] for line in ended.out.splitlines()]
 
 

@@ -27,7 +27,7 @@ def test_the_ending_of_a_file_tells_its_format_unless_one_is_given(tmp_path):
     rows = [{"name": "bolt", "price": "1,5"}]
     assert read_file("rows.csv", "input file", LIMIT).value == rows
     assert read_file("rows.txt", "input file", LIMIT, form="csv").value == rows
-    with pytest.raises(InputRejected, match=r"not JSON.* name it with --input-format"):
+    with pytest.raises(InputRejected, match=r"not JSON.*--input-format"):
         read_file("rows.txt", "input file", LIMIT)
 
 

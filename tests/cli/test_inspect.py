@@ -47,7 +47,7 @@ def test_a_flow_that_is_not_there_is_exit_3_with_a_close_match(holon, flows_file
 def test_a_folder_is_not_a_flow_file(holon):
     ended = holon("inspect", "./")
     assert ended.code == 3
-    assert "folder" in ended.err
+    assert "directory" in ended.err
 
 
 def test_everything_there_is_to_say_about_a_flow(holon, flows_file):

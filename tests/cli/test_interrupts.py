@@ -93,7 +93,7 @@ def test_ctrl_c_ends_a_run_cleanly_with_130(run_stuck, kind):
     assert process.returncode == 130
     assert out == ""
     lines = err.splitlines()
-    assert lines[0] == "cancelling; once more to end at once"
+    assert lines[0].startswith("cancelling;")
     assert lines[-1] == "error: interrupted"
     assert ("cleaned up" in lines) == (kind == "loop")
     assert "Traceback" not in err
@@ -112,7 +112,7 @@ def test_term_ends_a_run_cleanly_with_143(run_stuck):
 def test_a_second_ctrl_c_kills_a_run_that_ignores_the_first(run_stuck):
     process, _said = run_stuck("stubborn")
     interrupt(process)
-    assert process.stderr.readline() == "cancelling; once more to end at once\n"
+    assert process.stderr.readline().startswith("cancelling;")
     assert process.stderr.readline() == "ignored\n"
     interrupt(process)
     process.communicate(timeout=30)
@@ -123,11 +123,11 @@ def test_a_second_ctrl_c_kills_a_blocked_run_and_its_children(run_stuck):
     process, said = run_stuck("blocked")
     child = psutil.Process(int(said.split()[1]))
     process.send_signal(signal.SIGINT)  # to it alone: the child is ours to kill
-    assert process.stderr.readline() == "cancelling; once more to end at once\n"
+    assert process.stderr.readline().startswith("cancelling;")
     process.send_signal(signal.SIGINT)
     process.communicate(timeout=30)
     assert process.returncode == 130
-    psutil.wait_procs([child], timeout=10)
+    psutil.wait_procs([child], timeout=30)
     assert not child.is_running()
 
 
@@ -199,7 +199,7 @@ def test_a_term_while_a_file_is_loaded_ends_the_command(start_holon, write, tmp_
     process = start_holon("run", write("late.py", LOADING))
     wait_for_file(tmp_path / "loading", process)
     process.terminate()
-    assert process.wait(timeout=20) == -signal.SIGTERM
+    assert process.wait(timeout=30) == -signal.SIGTERM
 
 
 def test_process_1_of_a_container_ends_by_a_term_too(start_holon, write, tmp_path):
@@ -213,7 +213,7 @@ def test_process_1_of_a_container_ends_by_a_term_too(start_holon, write, tmp_pat
     wait_for_file(tmp_path / "loading", process)
     (first,) = psutil.Process(process.pid).children()
     first.terminate()
-    assert process.wait(timeout=20) == 128 + signal.SIGTERM
+    assert process.wait(timeout=30) == 128 + signal.SIGTERM
 
 
 def test_the_handler_of_process_1_ends_it_at_once():

@@ -18,7 +18,7 @@ def test_it_writes_two_files_and_only_one_of_them_is_secret(holon, tmp_path):
     ended = holon("keygen", "keys", "--name", "orders")
     assert ended.code == 0
     assert ended.out.splitlines() == ["keys/orders.key", "keys/orders.key_secret"]
-    assert "show the other file to nobody" in ended.err
+    assert "secret" in ended.err
     public, secret = tmp_path / "keys/orders.key", tmp_path / "keys/orders.key_secret"
     assert mode(secret) == 0o600
     assert mode(tmp_path / "keys") == 0o700

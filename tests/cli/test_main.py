@@ -8,8 +8,10 @@ import sys
 import click
 import pytest
 
-from holon_actors.cli.main import COMMANDS, cli
+from holon_actors import __version__
+from holon_actors.cli.main import COMMANDS, TOPICS, cli
 
+LIGHT = ("holon_actors.cli", "holon_actors.errors", "holon_actors.util")
 HEAVY = {"asyncio", "pydantic", "rich", "zmq", "psutil", "msgpack", "pykka", "inspect_flow"}
 
 
@@ -26,16 +28,39 @@ def test_help_lists_every_command(holon):
         assert f"  {name} " in ended.out
 
 
+def test_help_groups_the_commands_by_topic(holon):
+    sections = dict(re.findall(r"^(\S.*):\n((?:  .*\n)+)", holon("--help").out, re.MULTILINE))
+    for title, commands in TOPICS.items():
+        assert [line.split()[0] for line in sections[title].splitlines()] == list(commands)
+    assert sum(map(len, TOPICS.values())) == len(COMMANDS)
+
+
+def test_every_option_has_a_help_text():
+    commands = [cli.get_command(None, name) for name in COMMANDS]
+    commands += [inner for each in commands for inner in getattr(each, "commands", {}).values()]
+    options = [(each.name, param) for each in commands for param in each.params]
+    assert not [
+        (name, one.name) for name, one in options if isinstance(one, click.Option) and not one.help
+    ]
+
+
+@pytest.mark.parametrize("module", ["holon_actors", "holon_actors.cli"])
+def test_python_runs_the_command_as_a_module(real_holon, flows_file, module):
+    start = ("-m", module)
+    assert real_holon("--version", start=start).out == f"holon {__version__}\n"
+    assert real_holon("run", f"{flows_file}:add", "--input", "[1, 2]", start=start).out == "3\n"
+    unknown = real_holon("rnu", start=start)
+    assert (unknown.code, "holon --help" in unknown.err) == (2, True)
+
+
 def test_help_imports_no_command_and_nothing_heavy(real_holon):
-    ended = real_holon("--help", python_options=["-X", "importtime"])
+    ended = real_holon("--help", python_options=["-X", "importtime"], start=("-m", "holon_actors"))
     assert ended.code == 0
     names = imported(ended.err)
     assert "click" in names
     assert not names & HEAVY
     own = {name for name in names if name.startswith("holon_actors.")}
-    assert not [
-        name for name in own if not name.startswith(("holon_actors.cli", "holon_actors.err"))
-    ]
+    assert not [name for name in own if not name.startswith(LIGHT)]
     assert not [name for name in own if "commands." in name]
 
 
@@ -53,14 +78,14 @@ def test_the_short_help_of_a_command_is_the_first_line_of_its_long_help():
         command = cli.get_command(context, name)
         assert command.name == name
         first = command.help.split("\n\n")[0].replace("\n", " ")
-        assert line.startswith(first.rstrip(".")), name
+        assert line == first, name
 
 
 def test_without_a_command_the_help_goes_to_stderr(holon):
     ended = holon()
     assert ended.code == 2
     assert ended.out == ""
-    assert "Commands:" in ended.err
+    assert "Run and test flows:" in ended.err
 
 
 def test_a_group_of_commands_without_one_shows_its_help_on_stderr(holon):
@@ -73,7 +98,7 @@ def test_an_unknown_command_is_a_usage_error_with_a_suggestion(holon):
     ended = holon("rnu")
     assert ended.code == 2
     assert ended.err.splitlines() == [
-        "error: no command 'rnu'; did you mean 'run'?",
+        "error: unknown command 'rnu'; did you mean 'run'?",
         "try 'cli --help'",
     ]
 
@@ -85,9 +110,9 @@ def test_an_unknown_option_is_a_usage_error(holon):
         assert "--frob" in ended.err
 
 
-def test_the_version_is_that_of_the_distribution(holon, monkeypatch):
-    monkeypatch.setattr("importlib.metadata.version", lambda name: {"holon-actors": "1.2.3"}[name])
-    assert holon("--version").out == "holon 1.2.3\n"
+def test_the_version_needs_no_package_metadata(holon, monkeypatch):
+    monkeypatch.delattr("importlib.metadata.version")
+    assert holon("--version").out == f"holon {__version__}\n"
 
 
 def test_debug_shows_the_traceback_and_nothing_else_does(holon):

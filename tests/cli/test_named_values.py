@@ -85,8 +85,8 @@ def test_values_are_what_the_types_of_their_names_accept(taker, sources, value):
             ["name=a", "quantitty=5"],
             "'quantitty': no such parameter: the flow takes name",
         ),
-        (echo, ["a=1"], "the flow takes value; write text with = as JSON"),
-        (order, ["code=1", "code=2"], "input 'code': comes twice"),
+        (echo, ["a=1"], "the flow takes value; to pass text that contains ="),
+        (order, ["code=1", "code=2"], "input 'code': specified twice"),
         (order, ["5", "code=2"], "input '5': not NAME=VALUE"),
         (order, ['code="a'], "input 'code': not JSON"),
     ],
@@ -105,7 +105,7 @@ def test_a_value_that_fits_in_no_way_is_refused_by_the_flow():
 
 
 def test_of_several_other_values_the_last_one_counts():
-    assert result(echo, "1", "2") == (2, ("only the last --input counts: '2'",))
+    assert result(echo, "1", "2") == (2, ("only the last --input is used: '2'",))
 
 
 def test_a_file_with_such_a_name_is_read(tmp_path):

@@ -32,7 +32,7 @@ def test_a_failed_case_shows_where_and_what():
         "          expected: 1",
         "          actual:   2",
         "        at $.y",
-        "          expected: (nothing there)",
+        "          expected: (missing)",
         "          actual:   null",
         "skipped late (0 ms)",
         "1 passed, 1 failed, 1 skipped in 0.75s",

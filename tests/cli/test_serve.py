@@ -26,13 +26,13 @@ def refused(holon, write):
         ((), "--http PORT"),
         (("--reload",), "--http PORT"),
         (("--http=0", "--mesh=0", "--bind=tcp://127.0.0.1:0"), "either --mesh or --bind"),
-        (("--http=0", "--tokens=, "), "--tokens, or the file with them, is empty"),
+        (("--http=0", "--tokens=, "), "is empty"),
         (("--mesh=0", "--tokens=secret"), "--tokens is for --http and --grpc"),
-        (("--http=0", "--tls-cert=flows.py"), "--tls-cert and --tls-key belong together"),
-        (("--http=0", "--tls-cert=flows.py", "--tls-key=flows.py"), "no certificate with its key"),
-        (("--grpc=0", "--tls-cert=flows.py", "--tls-key=flows.py"), "no certificate with its key"),
+        (("--http=0", "--tls-cert=flows.py"), "--tls-cert and --tls-key"),
+        (("--http=0", "--tls-cert=flows.py", "--tls-key=flows.py"), "not a PEM certificate"),
+        (("--grpc=0", "--tls-cert=flows.py", "--tls-key=flows.py"), "not a PEM certificate"),
         (("--http=0", "--tls-clients=flows.py"), "--tls-clients needs --tls-cert"),
-        (("--http=0", "--idempotency-store=tcp://127.0.0.1:7501"), "is no NAME=ADDRESS"),
+        (("--http=0", "--idempotency-store=tcp://127.0.0.1:1"), "NAME=ADDRESS"),
     ],
 )
 def test_wrong_options_are_named(refused, options, error):

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from tests.cli.conftest import START
+
 
 @pytest.fixture
 def on_terminal(tmp_path, environment):
@@ -17,7 +19,7 @@ def on_terminal(tmp_path, environment):
     def run(*args, **variables):
         ours, theirs = pty.openpty()
         process = subprocess.Popen(
-            [sys.executable, "-m", "holon_actors.cli", *args],
+            [sys.executable, "-c", START, *args],
             stdin=subprocess.DEVNULL,
             stdout=theirs,
             stderr=theirs,

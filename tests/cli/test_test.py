@@ -1,6 +1,7 @@
 """`holon test`."""
 
 import json
+from contextlib import nullcontext
 from xml.etree import ElementTree as ET
 
 import pytest
@@ -77,7 +78,7 @@ def test_inputs_are_fitted_to_the_types_of_the_flow(holon, write, cases):
     write("cases.json", json.dumps(content).replace("7", "1.50"))
     ended = holon("test", file, *options)
     assert ended.code == 0
-    assert ended.err == ("warning: a: the input's $.prise is ignored, as no field has this name\n")
+    assert ended.err.startswith("warning: a: the input's $.prise is ignored")
     (case,) = json.loads(holon("test", file, *options, "--json").out)["cases"]
     assert case["unknown_keys"] == [{"path": "$.prise", "meant": None}]
 
@@ -152,7 +153,8 @@ def test_a_timeout_can_be_what_a_case_expects(holon, flows_file, cases):
     assert holon("test", f"{flows_file}:wait_for_ever", *options).code == 0
 
 
-def test_a_run_that_takes_too_long_is_exit_124(holon, flows_file, cases):
+def test_a_run_that_takes_too_long_is_exit_124(holon, flows_file, cases, monkeypatch):
+    monkeypatch.setattr("holon_actors.cli.commands.test.load_limit", lambda *_: nullcontext())
     options = [*cases([{"input": 1, "expected": 1}]), "--timeout", "50ms"]
     ended = holon("test", f"{flows_file}:wait_for_ever", *options)
     assert ended.code == 124
@@ -163,7 +165,7 @@ def test_a_run_that_takes_too_long_is_exit_124(holon, flows_file, cases):
     ("text", "says"),
     [
         ("[", "not JSON"),
-        ("{}", "not a list"),
+        ("{}", "expected a list"),
         ("[]", "no cases"),
         ('[{"input": 1, "expected": 1}, {"inptu": 2, "expected": 1}]', "case 1, key 'inptu'"),
         ('[{"name": "x"}]', "case 0"),

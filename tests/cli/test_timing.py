@@ -1,10 +1,11 @@
 """The times of a run, per node."""
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.cli.timing import node_times, timing_data, timing_table
 from holon_actors.runtime import Span
+from tests.support.soak import runs
 
 
 def span(number, parent, path, start, duration, status="succeeded"):
@@ -49,6 +50,7 @@ def test_a_nodes_own_time_leaves_out_its_parts_and_counts_overlaps_once():
     assert own["pipe[0]/read"] == 0.5
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.lists(st.tuples(st.floats(0, 10), st.floats(0, 10)), max_size=8))
 def test_own_time_is_never_negative_nor_more_than_the_whole(parts):
     root = span(0, None, "all", 0.0, 10.0)

@@ -26,7 +26,7 @@ def test_json_by_either_option(holon, flows_file):
 def test_json_and_another_format_exclude_each_other(holon, flows_file):
     ended = holon("visualize", f"{flows_file}:chain", "--json", "--format", "dot")
     assert ended.code == 2
-    assert "exclude" in ended.err
+    assert "exclusive" in ended.err
 
 
 def test_an_unknown_format_is_a_usage_error(holon, flows_file):

@@ -103,7 +103,8 @@ def _show_identity(who: Identity, as_json: bool) -> None:
     at = "" if who.endpoint is None else f" at {who.endpoint}"
     text = f"attached to {who.system}{at}: pid {who.pid}, {actors_text(who.actors)}"
     if as_json:
-        click.echo(dump_json({"system": who.system, "endpoint": who.endpoint, "pid": who.pid}))
+        found = {"system": who.system, "endpoint": who.endpoint, "pid": who.pid}
+        click.echo(dump_json(found | {"version": who.version}))
     else:
         note(printable(f"{text}, up {age_text(who.uptime_s)}, holon {who.version}"))
 

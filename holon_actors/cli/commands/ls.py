@@ -2,24 +2,36 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
+import asyncio
+from dataclasses import asdict, replace
+from typing import Any
 
 import click
 
-from holon_actors.actors.admin import ActorPage, ListActors, local_systems
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.actors.admin import (
+    ActorPage,
+    GetIdentity,
+    Identity,
+    ListActors,
+    LocalSystem,
+    local_systems,
+)
+from holon_actors.cli.attach.connection import Access, Attached, attached
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.attach.targets import AttachTarget, no_more, split_words
 from holon_actors.cli.attach.views import as_data
+from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.table import table_text
+from holon_actors.errors import HolonError
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
 TOP = "/user"
 LIMIT = 10_000
+VERSION_S = 2.0  # the longest wait for a version: a frozen system must not hold up the list
 
 
 @click.command(name="ls")
@@ -42,7 +54,7 @@ def command(
     given = split_words(words)
     no_more(given)
     if systems:
-        _show_systems(as_json)
+        _show_systems(access, as_json)
         return
 
     async def look(system: Attached) -> None:
@@ -65,6 +77,26 @@ def _show(page: ActorPage, path: str, as_json: bool) -> None:
         note(f"{len(page.rows)} of {page.total} actors")
 
 
-def _show_systems(as_json: bool) -> None:
-    found = [asdict(system) for system in local_systems()]
+async def _systems(access: Access) -> list[dict[str, Any]]:
+    quick = replace(access, timeout_s=min(access.timeout_s, VERSION_S))
+    systems = local_systems()
+    versions = await asyncio.gather(*(_version_of(system, quick) for system in systems))
+    return [
+        asdict(system) | {"version": version}
+        for system, version in zip(systems, versions, strict=True)
+    ]
+
+
+async def _version_of(local: LocalSystem, access: Access) -> str | None:
+    """Return the version of Holon that a system runs, or None if it does not respond."""
+    try:
+        async with attached(AttachTarget(label=local.name, local=local), access) as system:
+            identity: Identity = await system.ask(GetIdentity())
+    except HolonError:
+        return None
+    return identity.version
+
+
+def _show_systems(access: Access, as_json: bool) -> None:
+    found = run_interruptible(_systems(access))
     click.echo(dump_json(found) if as_json else table_text(found, of="systems"))

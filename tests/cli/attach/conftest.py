@@ -7,13 +7,18 @@ import shutil
 import tempfile
 import threading
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from textwrap import dedent
 
 import pytest
 
 from holon_actors import Actor, ActorSystem
+from holon_actors.actors.admin import _local_server
+from holon_actors.cli.attach import connection, options
 from tests.support.account import Account
+
+PATIENCE_S = 30.0  # for all that must not expire
 
 
 class Stuck(Actor):
@@ -48,12 +53,12 @@ class Running:
         self._ready = threading.Event()
         self._thread = threading.Thread(target=lambda: asyncio.run(self._main()))
         self._thread.start()
-        assert self._ready.wait(10)
+        assert self._ready.wait(PATIENCE_S)
 
     async def _main(self) -> None:
         self._end = asyncio.Event()
         self.loop = asyncio.get_running_loop()
-        options = {"attach": True, "slow_handler": 60, **self.options}
+        options = {"attach": True, "slow_handler": 60, "heartbeat": PATIENCE_S, **self.options}
         hog = type("Hog", (Hog,), {"at_work": self.at_work, "let_go": self.let_go})
         async with ActorSystem(self.name, **options) as system:
             self.system = system
@@ -77,7 +82,17 @@ class Running:
             await asyncio.sleep(0)
             await asyncio.sleep(0)
 
-        asyncio.run_coroutine_threadsafe(call(), self.loop).result(10)
+        asyncio.run_coroutine_threadsafe(call(), self.loop).result(PATIENCE_S)
+
+    def keep_telling(self, message: object) -> None:
+        """Send a message to `ada` again and again, until the test ends."""
+
+        def tell() -> None:
+            self.ada.tell(message)
+            if not self.let_go.is_set():
+                self.loop.call_later(0.02, tell)
+
+        self.loop.call_soon_threadsafe(tell)
 
     def close(self) -> None:
         self.let_go.set()
@@ -94,10 +109,37 @@ def runtime_dir(monkeypatch):
     shutil.rmtree(folder)
 
 
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    """A busy machine is neither a blocked loop nor a lost peer, and a local system always gets the
+    time to respond. A short `--timeout` still expires in the system, and on other connections.
+    """
+    ask = connection._LocalLink.ask
+    monkeypatch.setattr(
+        connection._LocalLink,
+        "ask",
+        lambda link, request, limit_s: ask(link, request, limit_s + PATIENCE_S),
+    )
+    monkeypatch.setattr(connection, "ActorSystem", partial(ActorSystem, heartbeat=PATIENCE_S))
+    monkeypatch.setattr(options, "_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(_local_server, "BLOCKED_S", PATIENCE_S)
+
+
 @pytest.fixture
-def run_system(runtime_dir, monkeypatch):
+def block(monkeypatch):
+    """Block the event loop of a running system, and let its local socket notice that quickly."""
+
+    def block_loop(running):
+        running.hog.tell("work")
+        assert running.at_work.wait(PATIENCE_S)
+        monkeypatch.setattr(_local_server, "BLOCKED_S", 0.05)
+
+    return block_loop
+
+
+@pytest.fixture
+def run_system(runtime_dir):
     """Run a system until the test ends."""
-    monkeypatch.setattr("holon_actors.actors.admin._local_server.BLOCKED_S", 0.2)
     running = []
 
     def run(name="bank", **options):
@@ -126,6 +168,9 @@ def app(write, start_holon, environment, runtime_dir):
             """
             import asyncio, sys, time
             from holon_actors import Actor, ActorSystem, Request, message
+            from holon_actors.actors.admin import _local_server
+
+            _local_server.BLOCKED_S = 30  # a busy machine is not a blocked loop
 
             @message
             class Deposit:
@@ -141,12 +186,16 @@ def app(write, start_holon, environment, runtime_dir):
                     match message:
                         case Deposit(amount=amount): self.balance += amount
                         case Balance(): return self.balance
-                        case "block": time.sleep(3600)
+                        case "block":
+                            _local_server.BLOCKED_S = 0.05
+                            print("blocking", flush=True); time.sleep(3600)
 
             async def main():
-                async with ActorSystem("bank", bind=sys.argv[1]) as system:
-                    system.spawn(Account, name="ada")
+                async with ActorSystem("bank", bind=sys.argv[1], heartbeat=30) as system:
+                    ada = system.spawn(Account, name="ada")
                     print(system.endpoint, flush=True)
+                    for first in sys.argv[2:]:
+                        ada.tell(first)
                     await asyncio.Event().wait()
 
             asyncio.run(main())
@@ -154,8 +203,8 @@ def app(write, start_holon, environment, runtime_dir):
         ),
     )
 
-    def start(bind="tcp://127.0.0.1:0"):
-        process = start_holon(executable_and_args=[sys.executable, name, bind])
+    def start(bind="tcp://127.0.0.1:0", messages=()):
+        process = start_holon(executable_and_args=[sys.executable, name, bind, *messages])
         process.endpoint = process.stdout.readline().strip()
         assert process.endpoint, process.stderr.read()
         return process

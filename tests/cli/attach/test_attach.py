@@ -9,7 +9,9 @@ import sys
 
 import pytest
 
+from holon_actors import __version__
 from holon_actors.cli.attach.prompt import _paths, _verbs, split_line
+from tests.cli.conftest import START
 
 
 def test_a_script_runs_line_by_line(holon, bank):
@@ -55,6 +57,16 @@ def test_it_has_more_to_show_than_the_one_shot_commands(holon, bank, verb):
     bank.on_loop(lambda: bank.ada.tell("fail"))
     assert holon("attach", "bank", verb).code == 0
     json.loads(holon("attach", "bank", verb, "--json").out)
+
+
+def test_the_system_and_its_members_show_their_version(holon, run_system):
+    run_system("bank", bind="tcp://127.0.0.1:0")
+    lines = holon("attach", "bank", "--json", stdin="members\n").out.splitlines()
+    system, (member,) = map(json.loads, lines)
+    assert system["version"] == member["version"] == __version__
+
+    header, _, row = holon("attach", "bank", "members").out.splitlines()
+    assert (header.split()[-1], row.split()[-1]) == ("version", __version__)
 
 
 def test_events_are_told_with_their_tracebacks(holon, bank):
@@ -161,7 +173,7 @@ def test_at_a_terminal_an_error_ends_one_line_only(environment, runtime_dir, ban
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
     environment["TERM"] = "dumb"
     controller, terminal = pty.openpty()
-    code = "import sys; from holon_actors.cli.main import main; sys.argv[0] = 'holon'; main()"
+    code = f"from holon_actors.cli.commands import attach; attach.COMPLETION_S = 30{START}"
     process = subprocess.Popen(
         [sys.executable, "-c", code, "attach", "bank"],
         stdin=terminal,
@@ -179,7 +191,7 @@ def test_at_a_terminal_an_error_ends_one_line_only(environment, runtime_dir, ban
         os.write(controller, b"ask /user/a\t 5\n")
         assert "5" in read_until(controller, "bank> ")
         os.write(controller, b"exit\n")
-        assert process.wait(20) == 0
+        assert process.wait(30) == 0
     finally:
         process.kill()
         process.wait()
@@ -189,7 +201,7 @@ def test_at_a_terminal_an_error_ends_one_line_only(environment, runtime_dir, ban
 def read_until(descriptor, end):
     text = ""
     while end not in text:
-        assert select.select([descriptor], [], [], 20)[0], text
+        assert select.select([descriptor], [], [], 30)[0], text
         text += os.read(descriptor, 4096).decode()
     return text
 

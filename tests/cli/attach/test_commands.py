@@ -1,9 +1,11 @@
 """ls, tree, ps, tell, ask, stop: their output and exit codes."""
 
 import json
+import socket
 
 import pytest
 
+from holon_actors import __version__
 from holon_actors.blocking import ActorSystem
 
 
@@ -25,7 +27,9 @@ def test_ls_systems_lists_who_runs_here(holon, run_system):
     found = json.loads(holon("ls", "--systems", "--json").out)
     assert [each["name"] for each in found] == ["bank", "shop"]
     assert found[1]["endpoint"].startswith("127.0.0.1:")
+    assert [each["version"] for each in found] == [__version__] * 2
     assert "shop" in holon("ls", "--systems").out
+    assert __version__ in holon("ls", "--systems").out
 
 
 def test_tree_draws_the_actors(holon, bank):
@@ -70,14 +74,14 @@ def test_the_stack_of_a_stuck_actor_is_one_command_away(holon, bank):
 
 def test_the_stack_of_a_thread_that_blocks_is_one_command_away(holon, bank):
     bank.on_loop(lambda: bank.thread.tell("work"))
-    assert bank.at_work.wait(10)
+    assert bank.at_work.wait(30)
     ended = holon("ps", "bank", "--stack")
     assert "/user/thread handling str" in ended.out
     assert "assert self.let_go.wait(40)" in ended.out
 
 
-def test_a_blocked_loop_is_shown_with_the_handler_that_blocks_it(holon, bank):
-    bank.hog.tell("work")
+def test_a_blocked_loop_is_shown_with_the_handler_that_blocks_it(holon, bank, block):
+    block(bank)
     ended = holon("ps", "bank")
     assert ended.code == 0
     assert "blocked" in ended.err
@@ -91,8 +95,8 @@ def test_a_blocked_loop_is_shown_with_the_handler_that_blocks_it(holon, bank):
     assert hog["blocks_loop_s"] > 0
 
 
-def test_an_order_to_a_blocked_loop_is_not_waited_for(holon, bank):
-    bank.hog.tell("work")
+def test_an_order_to_a_blocked_loop_is_not_waited_for(holon, bank, block):
+    block(bank)
     ended = holon("tell", "bank", "/user/ada", "5")
     assert ended.code == 124
     assert "/user/hog handling str" in ended.err
@@ -146,14 +150,13 @@ def test_a_message_may_be_a_file_in_any_format(holon, bank, tmp_path):
         (["ask"], 2, "PATH"),
         (["ask", "/user/ada", "1", "2"], 2, "quote"),
         (["ask", "/user/ada", '"fail"'], 1, "ValueError: no money"),
-        (["ask", "/user/stuck", "1", "--timeout", "50ms"], 124, "did not answer int"),
+        (["ask", "/user/stuck", "1", "--timeout", "50ms"], 124, "/user/stuck"),
         (["stop"], 2, "PATH"),
-        (["stop", "/system/admin"], 2, "ends with the system"),
+        (["stop", "/system/admin"], 2, "/system/admin"),
         (["ps", "shop"], 4, "no system 'shop'"),
-        (["ps", "ipc:///tmp/holon-nobody-here.sock", "--timeout", "200ms"], 4, "no answer"),
+        (["ps", "ipc://nobody.sock", "--timeout", "200ms"], 4, "nobody.sock"),
         (["ps", "tcp://"], 2, "tcp://"),
         (["ps", "tcp://127.0.0.1:x"], 2, "127.0.0.1:x"),
-        (["ps", "tcp://0.0.0.0:7400"], 2, "insecure"),
         (["ps", "--timeout", "0s"], 2, "timeout"),
         (["ps", "--security", "x.key_secret"], 2, "--authorized"),
         (["ls", "bank", "/user", "more"], 2, "'more'"),
@@ -165,6 +168,14 @@ def test_whatever_is_wrong_is_one_line_and_an_exit_code(holon, bank, args, code,
     assert says in ended.err
     assert len(ended.err.splitlines()) <= 2  # with the hint of a usage error
     assert "Traceback" not in ended.err
+
+
+def test_an_endpoint_other_than_loopback_needs_keys(holon):
+    with socket.socket() as own:  # holds the port, and does not listen
+        own.bind(("127.0.0.1", 0))
+        ended = holon("ps", f"tcp://0.0.0.0:{own.getsockname()[1]}")
+    assert (ended.code, ended.out) == (2, "")
+    assert "--insecure" in ended.err
 
 
 def test_stop_waits_for_the_end_and_kill_does_not_ask(holon, bank):
@@ -220,9 +231,9 @@ def test_a_node_that_lets_nobody_attach_says_so(holon, run_system):
     assert "attach=False" in ended.err
 
 
-def test_a_node_with_a_blocked_loop_is_seen_by_its_endpoint_too(holon, run_system):
+def test_a_node_with_a_blocked_loop_is_seen_by_its_endpoint_too(holon, run_system, block):
     running = run_system("bank", bind="tcp://127.0.0.1:0")
-    running.hog.tell("work")
+    block(running)
     ended = holon("ps", running.url, "--timeout", "500ms")
     assert ended.code == 0
     assert "by /user/hog handling str" in ended.out

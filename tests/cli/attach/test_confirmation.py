@@ -8,6 +8,8 @@ import sys
 
 import pytest
 
+from tests.cli.conftest import START
+
 TELL = ("tell", "/user/ada", '{"type": "Deposit", "amount": 5}')
 BALANCE = ("ask", "/user/ada", '{"type": "Balance"}')
 
@@ -32,7 +34,7 @@ def at_terminal(environment, runtime_dir, tmp_path):
 
     def run(*args, typed):
         ours, theirs = pty.openpty()
-        command = [sys.executable, "-m", "holon_actors.cli", *args]
+        command = [sys.executable, "-c", START, *args]
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
         process = subprocess.Popen(command, cwd=tmp_path, env=environment, **streams)
         os.close(theirs)

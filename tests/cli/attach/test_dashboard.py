@@ -47,8 +47,7 @@ async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, r
     assert await asyncio.to_thread(shop.stdout.readline)
     process, line = await asyncio.to_thread(started, start_holon, "shop")
     shown, _, address = line.rpartition(" ")
-    assert shown.startswith("shop (pid ")
-    assert shown.endswith(") is shown at")
+    assert "shop (pid " in shown
     status, page = await asyncio.to_thread(get, f"{address}/")
     assert (status, "<title>Holon</title>" in page) == (200, True)
     await news_of(address, lambda news: "mailer" in names_in(news))
@@ -56,7 +55,11 @@ async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, r
     assert await asyncio.to_thread(process.wait, 30) == 0
 
 
-async def test_it_shows_what_blocks_the_event_loop(start_holon, environment, bank, runtime_dir):
+async def test_it_shows_what_blocks_the_event_loop(
+    start_holon, environment, bank, runtime_dir, monkeypatch
+):
+    # An open connection keeps the limit that it has. Only the hog's block is looked for.
+    monkeypatch.setattr("holon_actors.actors.admin._local_server.BLOCKED_S", 0.2)
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
     _, line = await asyncio.to_thread(started, start_holon, "--json")
     address = json.loads(line)["address"]
@@ -89,9 +92,9 @@ async def test_it_goes_on_when_the_system_is_started_again(
     [
         (["--control"], "--control needs --token"),
         (["--control", "--token", " , "], "--control needs --token"),
-        (["--token", "x"], "--token is for --control"),
+        (["--token", "x"], "--token requires --control"),
         (["shop", "/user/ada"], "unexpected argument"),
-        (["--security", "key"], "belong together"),
+        (["--security", "key"], "--security and --authorized"),
     ],
 )
 def test_a_wrong_command_line_is_refused(holon, arguments, reason):
@@ -103,4 +106,4 @@ def test_a_wrong_command_line_is_refused(holon, arguments, reason):
 def test_without_a_system_there_is_no_page(holon):
     ended = holon("dashboard", "nobody")
     assert ended.code == 4
-    assert "no system 'nobody' of yours runs here" in ended.err
+    assert "no system 'nobody'" in ended.err

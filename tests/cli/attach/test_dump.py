@@ -39,8 +39,8 @@ def test_it_may_be_compressed_or_go_to_stdout(holon, bank, tmp_path):
     assert json.loads(holon("dump", "-").out)["holon_dump"] == 1
 
 
-def test_a_blocked_loop_is_dumped_from_outside(holon, bank, tmp_path):
-    bank.hog.tell("work")
+def test_a_blocked_loop_is_dumped_from_outside(holon, bank, block, tmp_path):
+    block(bank)
     ended = holon("dump", "report.json")
     assert ended.code == 0
     (node,) = read(tmp_path / "report.json")["nodes"]
@@ -54,7 +54,7 @@ def test_a_blocked_loop_is_dumped_from_outside(holon, bank, tmp_path):
         ([], 2, "FILE"),
         (["tcp://127.0.0.1:1"], 2, "FILE"),
         (["a", "b", "c"], 2, "'c'"),
-        (["nowhere/report.json"], 3, "folder does not exist"),
+        (["nowhere/report.json"], 3, "does not exist"),
         (["shop", "report.json"], 4, "'shop'"),
     ],
 )
@@ -73,7 +73,7 @@ def test_members_are_dumped_too_and_who_does_not_answer_is_named(holon, run_syst
     three = run_system("three", bind="tcp://127.0.0.1:0", attach=False)
     for each in (two, three):
         joining = each.system.cluster.join(one.url)
-        asyncio.run_coroutine_threadsafe(joining, each.loop).result(20)
+        asyncio.run_coroutine_threadsafe(joining, each.loop).result(30)
     ended = holon("dump", "one", "report.json")
     dump = read(tmp_path / "report.json")
     assert {node["identity"]["system"] for node in dump["nodes"]} == {"one", "two"}

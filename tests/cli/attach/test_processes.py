@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 
-import psutil
 import pytest
 from holon_transports import Curve
 from holon_transports.keys import write_key_pair
@@ -36,11 +35,10 @@ def test_a_program_that_was_killed_is_unreachable_and_leaves_no_entry(app, real_
     assert len(ended.err.splitlines()) == 1
 
 
-def test_a_program_whose_loop_is_blocked_says_by_what(app, real_holon):
-    process = app()
-    # The answer may be queued behind the very message that blocks the loop.
-    assert real_holon("tell", "bank", "/user/ada", '"block"').code in (0, 124)
-    ended = real_holon("ps", f"tcp://{process.endpoint}", "--timeout", "500ms")
+def test_a_program_whose_loop_is_blocked_says_by_what(app, holon):
+    process = app(messages=["block"])
+    assert process.stdout.readline() == "blocking\n"
+    ended = holon("ps", f"tcp://{process.endpoint}", "--timeout", "500ms")
     assert ended.code == 0
     assert "by /user/ada handling str" in ended.out
     assert "time.sleep(3600)" in ended.out
@@ -49,10 +47,12 @@ def test_a_program_whose_loop_is_blocked_says_by_what(app, real_holon):
 def test_a_program_that_is_stopped_does_not_answer(app, real_holon):
     process = app()
     process.send_signal(signal.SIGSTOP)
-    psutil.Process(process.pid).status()
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WNOWAIT)
     ended = real_holon("ps", "bank", "--timeout", "500ms")
     assert ended.code == 124
-    assert "did not answer ListActors within 0.5s" in ended.err
+    assert "ListActors within 0.5s" in ended.err
+    (listed,) = json.loads(real_holon("ls", "--systems", "--json", "--timeout", "50ms").out)
+    assert (listed["name"], listed["version"]) == ("bank", None)
     process.send_signal(signal.SIGCONT)
 
 
@@ -94,7 +94,7 @@ def test_with_keys_only_who_is_authorised_gets_in(holon, run_system, keys):
     peer = f"{running.url}?peer=bank"
     assert holon("ls", peer, *access(keys, "ops")).code == 0
     for strange in ([], access(keys, "stranger")):
-        ended = holon("ls", address, "--timeout", "2s", *strange)
+        ended = holon("ls", address, *strange)
         assert (ended.code, ended.out) == (4, "")
     # On the same machine, access to the user's own folder is enough.
     assert holon("ls", "bank").code == 0

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import json
+from functools import partial
 
 import pytest
 
-from holon_actors import Actor
+from holon_actors import Actor, ActorSystem
+from holon_actors.cli.attach import connection
 from holon_actors.distributed.consensus import RaftGroup
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
 from holon_actors.distributed.consensus.core import reasons
@@ -118,7 +120,7 @@ def test_status_shows_a_member_and_the_others_as_it_knows_them(holon, member_sys
     assert "role             leader" in ended.out
     assert "group id         00c0ffee00c0ffee" in ended.out
     assert "log              80 to 120" in ended.out
-    assert "refused" not in ended.out
+    assert "rejected" not in ended.out
     row = next(line for line in ended.out.splitlines() if "10.0.0.2" in line)
     assert row.split() == ["b", "tcp://10.0.0.2:7501", "yes", "119", "replicate"]
     found = json.loads(holon("raft", "status", "a", "bank", "--json").out)
@@ -132,13 +134,13 @@ def test_status_shows_a_member_and_the_others_as_it_knows_them(holon, member_sys
 def test_a_member_that_knows_of_no_leader_or_is_between_two_sets_says_so(holon, member_system):
     member_system("bank", leader="", role="candidate", joint=True)
     ended = holon("raft", "status")
-    assert "leader           nobody" in ended.out
-    assert "old and new ones decide together" in ended.err
+    assert "leader           unknown" in ended.out
+    assert "joint consensus" in ended.err
 
 
 def test_a_member_that_was_removed_says_so(holon, member_system):
     member_system("bank", node="x", role="follower")
-    assert "it takes no part in the group" in holon("raft", "status").err
+    assert "not a member of the group" in holon("raft", "status").err
 
 
 def test_members_lists_who_takes_part(holon, member_system):
@@ -201,9 +203,9 @@ def test_a_change_waits_while_a_leader_is_elected(holon, member_system):
 @pytest.mark.parametrize(("words", "hint"), [(["remove", "a", "b"], True), (["status"], False)])
 def test_a_change_that_takes_longer_may_go_on(holon, member_system, words, hint):
     member_system("bank", silent=True)
-    ended = holon("raft", *words, "--timeout", "1s")
+    ended = holon("raft", *words, "--timeout", "50ms")
     assert ended.code == 124
-    assert ("it may go on" in ended.err) is hint
+    assert ("may still complete" in ended.err) is hint
 
 
 def test_snapshot_says_at_which_index(holon, member_system):
@@ -219,15 +221,16 @@ def test_what_only_the_leader_does_goes_on_to_the_leader(holon, member_system):
     _, first = member_system("bank", outcome=refusal, leader="b", members={"b": leader.url})
     ended = holon("raft", "remove", "a", "c")
     assert (ended.code, ended.out) == (0, "")
-    assert f"b at {leader.url} leads" in ended.err
+    assert f"b at {leader.url}" in ended.err
     assert first == asked == [ChangeMembers({}, {}, [], [], ["c"])]
 
 
-def test_a_leader_that_cannot_be_reached_is_named(holon, member_system, runtime_dir):
+def test_a_leader_that_cannot_be_reached_is_named(holon, member_system, runtime_dir, monkeypatch):
+    monkeypatch.setattr(connection, "ActorSystem", partial(ActorSystem, heartbeat=0.05))
     refusal = Refusal(reasons.NOT_LEADER, "", unknown=False)
     members = {"b": f"ipc://{runtime_dir}/nobody.sock"}
     member_system("bank", outcome=refusal, leader="b", members=members)
-    ended = holon("raft", "remove", "a", "c", "--timeout", "200ms")
+    ended = holon("raft", "remove", "a", "c")
     assert ended.code == 4
     assert "b at ipc://" in ended.err
 
@@ -235,14 +238,14 @@ def test_a_leader_that_cannot_be_reached_is_named(holon, member_system, runtime_
 @pytest.mark.parametrize(
     ("refusal", "leader", "code", "says"),
     [
-        (Refusal(reasons.NOT_LEADER, "", False), "", 1, "nobody leads just now"),
-        (Refusal(reasons.NOT_LEADER, "", False), "b", 1, "b leads"),
-        (Refusal(reasons.NO_LEADER, "", False), "", 1, "refused: no-leader"),
-        (Refusal(reasons.CHANGE_PENDING, "", False), "a", 1, "refused: change-pending"),
+        (Refusal(reasons.NOT_LEADER, "", False), "", 1, "currently no leader"),
+        (Refusal(reasons.NOT_LEADER, "", False), "b", 1, "leader is b"),
+        (Refusal(reasons.NO_LEADER, "", False), "", 1, "no-leader"),
+        (Refusal(reasons.CHANGE_PENDING, "", False), "a", 1, "change-pending"),
         (Refusal(reasons.NOT_A_MEMBER, "x is none", False), "a", 2, "not-a-member (x is none)"),
         (Refusal(reasons.DUPLICATE_MEMBER, "", False), "a", 2, "duplicate-member"),
         (Refusal(reasons.LAST_VOTER, "", False), "a", 2, "last-voter"),
-        (Refusal(reasons.LOST_LEADERSHIP, "", True), "a", 1, "it may have been done all the same"),
+        (Refusal(reasons.LOST_LEADERSHIP, "", True), "a", 1, "may still have been applied"),
     ],
 )
 def test_a_refusal_is_one_line_and_an_exit_code(holon, member_system, refusal, leader, code, says):
@@ -256,12 +259,12 @@ def test_a_refusal_is_one_line_and_an_exit_code(holon, member_system, refusal, l
 @pytest.mark.parametrize(
     ("words", "code", "says"),
     [
-        (["status", "a", "shop"], 3, "no Raft group 'shop' is at a"),
-        (["status", "a"], 3, "several Raft groups are at a"),
+        (["status", "a", "shop"], 3, "no Raft group 'shop' at a"),
+        (["status", "a"], 3, "several Raft groups at a"),
         (["status", "nobody"], 4, "no system 'nobody'"),
         (["status", "a", "bank", "more"], 2, "'more'"),
-        (["add", "a", "d"], 2, "give ENDPOINT [GROUP] NAME ADDRESS"),
-        (["remove", "a"], 2, "give ENDPOINT [GROUP] NAME"),
+        (["add", "a", "d"], 2, "ENDPOINT [GROUP] NAME ADDRESS"),
+        (["remove", "a"], 2, "ENDPOINT [GROUP] NAME"),
         (["log", "--last", "0"], 2, "--last"),
         (["elect", "a"], 2, "elect"),
     ],
@@ -280,16 +283,16 @@ def test_whatever_is_wrong_is_said(holon, member_system, words, code, says):
         (["add", "a", "e", "127.0.0.1:7515"], "'127.0.0.1:7515': expected SCHEME://..."),
         (["add", "a", "bank", "e", "tcp://10.0.0.4"], "'tcp://10.0.0.4': a port is missing"),
         (["add", "a", "e", "http://10.0.0.4:7515", "--learner"], "unknown scheme 'http'"),
-        (["add", "a", "no name", "tcp://h:1"], "'no name': a name has"),
-        (["remove", "a", ""], "'': a name has"),
-        (["promote", "a", "bank", "x/y"], "'x/y': a name has"),
-        (["transfer", "a", "--to", "no name"], "'no name': a name has"),
-        (["transfer", "a", "--to", ""], "--to takes the name of a member"),
-        (["remove", "127.0.0.1:7501", "b"], "write tcp://127.0.0.1:7501"),
-        (["status", "127.0.0.1:7501"], "write tcp://127.0.0.1:7501"),
+        (["add", "a", "no name", "tcp://h:1"], "'no name': a name"),
+        (["remove", "a", ""], "'': a name"),
+        (["promote", "a", "bank", "x/y"], "'x/y': a name"),
+        (["transfer", "a", "--to", "no name"], "'no name': a name"),
+        (["transfer", "a", "--to", ""], "--to"),
+        (["remove", "127.0.0.1:1", "b"], "write tcp://127.0.0.1:1"),
+        (["status", "127.0.0.1:1"], "write tcp://127.0.0.1:1"),
         (["status", "tcp://127.0.0.1"], "a port is missing"),
-        (["status", "tcp//127.0.0.1:7501"], "expected SCHEME://..."),
-        (["status", "http://127.0.0.1:7501"], "unknown scheme 'http'"),
+        (["status", "tcp//127.0.0.1:1"], "expected SCHEME://..."),
+        (["status", "http://127.0.0.1:1"], "unknown scheme 'http'"),
     ],
 )
 def test_what_can_be_no_name_or_endpoint_is_a_usage_error_and_nobody_is_asked(
@@ -305,8 +308,8 @@ def test_a_system_without_groups_says_so(holon, member_system):
     member_system()
     ended = holon("raft", "status")
     assert ended.code == 3
-    assert "no Raft group is at a (pid" in ended.err
-    assert "still reads its log" in ended.err
+    assert "no Raft group at a (pid" in ended.err
+    assert "still loading its log" in ended.err
 
 
 @pytest.fixture
@@ -315,13 +318,13 @@ def group(run_system, tmp_path):
     running = run_system("a", bind="tcp://127.0.0.1:0")
 
     def call(coroutine):
-        return asyncio.run_coroutine_threadsafe(coroutine, running.loop).result(20)
+        return asyncio.run_coroutine_threadsafe(coroutine, running.loop).result(30)
 
     async def start():
         made = RaftGroup("a", {"a": running.url}, Counter(), tmp_path / "a", system=running.system)
         await made.start()
         for amount in (1, 2, 3):
-            await made.propose(Add(amount), timeout=20.0)
+            await made.propose(Add(amount), timeout=30.0)
         return made
 
     made = call(start())
@@ -366,13 +369,13 @@ def test_a_new_group_is_forced_out_of_a_folder_and_begins_with_what_is_in_it(hol
     async def count(amount):
         members = {"a": f"ipc://{tmp_path}/a.sock"}
         async with RaftGroup("a", members, Counter(), tmp_path / "a") as group:
-            return await group.propose(Add(amount), timeout=20.0)
+            return await group.propose(Add(amount), timeout=30.0)
 
     folder = str(tmp_path / "a")
     assert asyncio.run(count(1)) == 1
     ended = holon("raft", "force-new-group", folder, "a")
     assert ended.code == 0
-    assert ended.out.startswith("a is the only member of raft, and has it up to ")
+    assert ended.out.startswith("a is the only member of raft, at log index ")
     (forced,) = json.loads(holon("raft", "force-new-group", folder, "raft", "a", "--json").out)
     assert (forced["group"], forced["without"]) == ("raft", [])
     assert asyncio.run(count(2)) == 3
@@ -381,9 +384,9 @@ def test_a_new_group_is_forced_out_of_a_folder_and_begins_with_what_is_in_it(hol
 @pytest.mark.parametrize(
     ("words", "code", "says"),
     [
-        (["a"], 2, "give FOLDER [GROUP] NAME"),
-        (["nowhere", "a"], 2, "no member has a log in 'nowhere'"),
-        ([".", "a"], 2, "no member has a log in '.'"),
+        (["a"], 2, "DIR [GROUP] NAME"),
+        (["nowhere", "a"], 2, "log in 'nowhere'"),
+        ([".", "a"], 2, "log in '.'"),
     ],
 )
 def test_a_new_group_takes_a_folder_that_has_something(
@@ -396,6 +399,6 @@ def test_a_new_group_takes_a_folder_that_has_something(
 
 
 def test_a_member_that_never_comes_is_waited_for_no_longer_than_asked(holon, group, runtime_dir):
-    ended = holon("raft", "add", group, "b", f"ipc://{runtime_dir}/b.sock", "--timeout", "300ms")
+    ended = holon("raft", "add", "a", "b", f"ipc://{runtime_dir}/b.sock", "--timeout", "300ms")
     assert ended.code == 124
-    assert "did not answer" in ended.err
+    assert "may still complete" in ended.err

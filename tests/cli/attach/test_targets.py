@@ -68,7 +68,7 @@ def test_nobody_there_says_how_to_be_found(run_system):
     with pytest.raises(NoSystem, match="HOLON_ATTACH=1"):
         find_target(None)
     run_system("bank")
-    with pytest.raises(NoSystem, match=r"'shop'.*there is bank"):
+    with pytest.raises(NoSystem, match=r"'shop'.*found: bank"):
         find_target("shop")
 
 

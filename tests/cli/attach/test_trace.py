@@ -11,12 +11,7 @@ def traced(holon, bank):
     """Run a trace while messages are sent all the time."""
 
     def run(*args):
-        def tell():
-            bank.ada.tell({"n": 1})
-            if not bank.let_go.is_set():
-                bank.loop.call_later(0.02, tell)
-
-        bank.loop.call_soon_threadsafe(tell)
+        bank.keep_telling({"n": 1})
         return holon("trace", *args)
 
     return run

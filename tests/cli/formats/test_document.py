@@ -52,8 +52,8 @@ def test_unicode_is_read_with_and_without_a_byte_order_mark(encoding):
         ("[1]".encode("utf-32"), "UTF-32: save it as UTF-8"),
         ('"Köln"'.encode("utf-16")[:-1], "not UTF-16 at line 1 column 6"),
         (b'[1,\n"\0"]', "NUL character at line 2 column 2"),
-        (b"PK\x03\x04\x14\0\0\0", "a workbook to save as CSV"),
-        (bz2.compress(b"[1]"), "compressed with bzip2; gzip can be read"),
+        (b"PK\x03\x04\x14\0\0\0", "workbook as CSV"),
+        (bz2.compress(b"[1]"), "compressed with bzip2"),
     ],
 )
 def test_other_encodings_are_refused_with_place_and_remedy(content, says):
@@ -71,8 +71,8 @@ def test_compressed_content_is_known_by_its_first_bytes():
     [
         (gzip.compress(b" " * 10_001), "larger than 10000 bytes"),
         (gzip.compress(b" " * 5_000) * 3, "larger than 10000 bytes"),
-        (gzip.compress(b"[1]" * 50)[:-9], "the end is missing"),
-        (gzip.compress(b"[1]") + b"x", "something else follows"),
+        (gzip.compress(b"[1]" * 50)[:-9], "truncated"),
+        (gzip.compress(b"[1]") + b"x", "trailing data"),
         (b"\x1f\x8b\0\0\0\0\0\0\0\0\0\0", "damaged"),
     ],
 )
@@ -99,7 +99,7 @@ def test_a_file_without_json_lines_is_an_empty_list_with_a_note():
 
 
 def test_json_lines_in_a_json_file_are_refused_with_the_right_format():
-    with pytest.raises(InputRejected, match=r"Extra data at line 2 .*is the format jsonl"):
+    with pytest.raises(InputRejected, match=r"Extra data at line 2 .*format jsonl"):
         read(b'{"a": 1}\n{"a": 2}')
 
 
@@ -109,10 +109,10 @@ def test_json_lines_in_a_json_file_are_refused_with_the_right_format():
         (" \n", "not JSON: empty"),
         ('{"a": 1,\n}', "comma"),  # Python 3.13 says so by itself
         ("// exported today\n[1]", "line 1 column 1; JSON has no comments"),
-        ("{'a': 1}", 'line 1 column 2; texts are in "straight double quotes"'),
-        ("{\u201ca\u201d: 1}", 'texts are in "straight double quotes"'),
+        ("{'a': 1}", 'line 1 column 2; strings need "straight double quotes"'),
+        ("{\u201ca\u201d: 1}", 'strings need "straight double quotes"'),
         ("[1, None]", "line 1 column 5; write true, false or null"),
-        ("```json\n[1]\n```", "leave out the lines with ```"),
+        ("```json\n[1]\n```", "remove the lines with ```"),
     ],
 )
 def test_what_is_nearly_json_is_refused_with_a_hint(text, says):

@@ -43,7 +43,7 @@ def test_yaml_has_the_values_of_json():
 def test_texts_that_yaml_versions_read_differently_stay_text_with_a_note(text):
     value, (note,) = read(f"country: {text}\n")
     assert value == {"country": text}
-    assert note.startswith(f'line 1: {text} is read as the text "{text}"')
+    assert note.startswith(f'line 1: {text} is read as the string "{text}"')
     assert read(f"country: '{text}'\n") == ({"country": text}, ())
     assert read(f"country: !!str {text}\n") == ({"country": text}, ())
     assert read(f"{text}: 1\n") == ({text: 1}, ())
@@ -71,8 +71,8 @@ def test_numbers_can_keep_all_digits():
     [
         ("", "empty"),
         ("# nothing", "empty"),
-        ("a: 1\n---\na: 2\n", "a second document begins at line 2"),
-        ("a: 1\nb: 2\na: 3", "the key 'a' comes twice at line 3 column 1"),
+        ("a: 1\n---\na: 2\n", "a second document starts at line 2"),
+        ("a: 1\nb: 2\na: 3", "duplicate key 'a' at line 3 column 1"),
         ("a: [1", "at line "),
         ("a:\n\t- 1", "line 2 column 1"),
         ("a: .inf", ".inf is not a JSON number at line 1 column 4"),
@@ -94,7 +94,7 @@ def test_aliases_cannot_stand_for_more_than_the_text_allows():
     lines = ["a: &a [1, 1, 1, 1, 1, 1, 1, 1, 1, 1]"]
     for name, before in zip("bcdefghi", "abcdefgh", strict=True):
         lines.append(f"{name}: &{name} [{', '.join([f'*{before}'] * 10)}]")
-    with pytest.raises(InputRejected, match="aliases stand for more than"):
+    with pytest.raises(InputRejected, match="aliases expand"):
         read("\n".join(lines))
 
 

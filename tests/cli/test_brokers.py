@@ -1,0 +1,54 @@
+"""The options of `holon consume` and `holon dlq` select a broker. No server is contacted."""
+
+from dataclasses import replace
+
+import click
+import pytest
+
+from holon_actors.cli.commands import consume
+from holon_actors.cli.options import brokers
+
+KAFKA, REDIS = "127.0.0.1:1", "redis://127.0.0.1:1"
+
+
+def source(*args, command=consume.command):
+    with command.make_context("consume", ["flows.py", "--group=g", *args]) as ctx:
+        found = brokers.source_of(ctx.params)
+    return found.broker.title, found.server, found.name
+
+
+def test_the_topic_or_stream_selects_one_of_the_servers_in_the_environment(monkeypatch):
+    monkeypatch.setenv("HOLON_KAFKA_BOOTSTRAP", KAFKA)
+    monkeypatch.setenv("HOLON_REDIS_URL", REDIS)
+    assert source("--topic=t") == ("Kafka", KAFKA, "t")
+    assert source("--stream=s") == ("Redis", REDIS, "s")
+    with pytest.raises(click.UsageError, match="--kafka and --topic"):
+        source("--topic=t", f"--redis={REDIS}")
+
+
+@pytest.mark.parametrize(
+    ("args", "says"),
+    [
+        ((), "--kafka and --topic, or --redis and --stream"),
+        (("--topic=t",), "--kafka and --topic"),
+        ((f"--kafka={KAFKA}", "--stream=s"), "--redis and --stream"),
+        ((f"--kafka={KAFKA}", "--topic=t", "--stream=s"), "either"),
+        ((f"--redis={REDIS}", "--stream=s", "--exactly-once"), "--exactly-once is for Kafka"),
+    ],
+)
+def test_options_of_different_brokers_do_not_mix(args, says):
+    with pytest.raises(click.UsageError, match=says):
+        source(*args)
+
+
+def test_a_third_broker_is_one_more_entry(monkeypatch):
+    third = replace(
+        brokers.BROKERS[-1],
+        title="Queues",
+        server_option="queues",
+        source_option="queue",
+        options=(click.option("--queues"), click.option("--queue")),
+    )
+    monkeypatch.setattr(brokers, "BROKERS", (*brokers.BROKERS, third))
+    command = click.command()(click.argument("target")(brokers.source_options(lambda **_: None)))
+    assert source("--queues=here", "--queue=q", command=command) == ("Queues", "here", "q")
