@@ -14,7 +14,7 @@ from holon_actors.distributed.consensus.wire.requests import LogLine
 
 PAGE = (Path(__file__).parents[3] / "docs" / "command-line.md").read_text()
 FIELDS = dict(
-    re.findall(r"^\| (`.+?`) \| (.+) \|$", PAGE.split("## What `--json` prints")[1], re.MULTILINE)
+    re.findall(r"^- (`.+?`): (.+(?:\n  .+)*)", PAGE.split("## JSON output")[1], re.MULTILINE)
 )
 
 
@@ -64,6 +64,6 @@ def test_the_page_has_the_fields_of_one_actor(holon, bank):
 
 
 def test_the_page_has_the_fields_of_a_trace(holon, bank):
-    bank.on_loop(lambda: bank.loop.call_later(0.5, bank.ada.tell, "hello"))
+    bank.keep_telling("hello")
     printed = json.loads(holon("trace", "/user/ada", "--count", "1", "--json").out)
     assert list(printed) == re.findall(r"`(\w+)`", FIELDS["`trace`"])
