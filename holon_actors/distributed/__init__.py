@@ -1,10 +1,10 @@
-"""Work that is spread over many nodes, and what keeps it in agreement.
+"""Distributed jobs, and the consensus that replicates their state.
 
-`Coordinator` takes jobs and spreads their tasks over `Worker`s. `CoordinatorClient` has the same
-verbs elsewhere. The subpackages:
+`Coordinator` accepts jobs and distributes their tasks across `Worker`s. `CoordinatorClient` offers
+the same methods in another process. The subpackages:
 
     scheduling/    which worker gets which tasks; pure: no clock, no network
-    coordinator/   jobs, their results, and who leads
+    coordinator/   jobs, their results, and leadership
     worker/        runs the tasks
     client/        execute, map and submit
     consensus/     Raft: one state that several members agree on

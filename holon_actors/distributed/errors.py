@@ -21,27 +21,27 @@ __all__ = [
 
 @wire_named("holon_actors.distributed.errors.JobError")
 class JobError(HolonError):
-    """Base of the errors of jobs."""
+    """Base class of job errors."""
 
 
 @wire_named("holon_actors.distributed.errors.NoWorkers")
 class NoWorkers(JobError, ConnectionError):
-    """No worker that serves the flow could be reached in time. Nothing has run since."""
+    """No worker that serves the flow was reachable in time. No task has run since."""
 
 
 @wire_named("holon_actors.distributed.errors.CoordinatorUnreachable")
 class CoordinatorUnreachable(JobError, ConnectionError):
-    """No coordinator that leads could be reached in time."""
+    """No leading coordinator was reachable in time."""
 
 
 @wire_named("holon_actors.distributed.errors.PoisonTask")
 class PoisonTask(JobError, RuntimeError):
-    """A task has ended so many workers that it is not tried again."""
+    """A task has crashed so many workers that it is no longer retried."""
 
 
 @wire_named("holon_actors.distributed.errors.JobTimeout")
 class JobTimeout(JobError, TimeoutError):
-    """The job was not done in time, and was ended."""
+    """The job did not finish in time and was stopped."""
 
 
 @wire_named("holon_actors.distributed.errors.JobCancelled")
@@ -51,7 +51,7 @@ class JobCancelled(JobError, RuntimeError):
 
 @wire_named("holon_actors.distributed.errors.JobNotFound")
 class JobNotFound(JobError, LookupError):
-    """No job has this id. It may have been forgotten since it ended."""
+    """No job has this ID. It may have finished and expired."""
 
 
 @wire_named("holon_actors.distributed.errors.JobNotKept")
@@ -66,4 +66,4 @@ class InputTooLarge(JobError, ValueError):
 
 @wire_named("holon_actors.distributed.errors.NotPartitionable")
 class NotPartitionable(JobError, TypeError):
-    """The data cannot be cut into slices: it is no sequence."""
+    """The data cannot be sliced, because it is not a sequence."""

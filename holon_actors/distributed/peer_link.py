@@ -106,7 +106,7 @@ class PeerLink(Actor):
             case Terminated(ref=ref, reason=reason) if ref == self._peer:
                 if reason != NOT_FOUND:
                     self._failures = 0  # it was there
-                gone = "runs there" if reason == NOT_FOUND else f"there any more: {reason}"
+                gone = "runs there" if reason == NOT_FOUND else f"runs there any more: {reason}"
                 self._retry(f"no {self._name} {gone}")
             case PipeFailed(error=error):
                 self._retry(error.reason if isinstance(error, NodeUnreachable) else str(error))

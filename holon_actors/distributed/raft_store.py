@@ -34,7 +34,7 @@ class _Hold(NamedTuple):
 class RaftStore:
     """An `IdempotencyStore` that survives the loss of servers, and of a minority of the group.
 
-    `MeshNode(..., idempotency_store=RaftStore(KeyValue.client(group)))`. `prefix` keeps apart the
+    `MeshNode(..., idempotency_store=RaftStore(KeyValue.client(group)))`. `prefix` separates the
     keys of several services. Its methods raise the errors of `KeyValueStore`.
     """
 
@@ -70,7 +70,7 @@ class RaftStore:
             return Record(known, state, answer)
 
     async def renew(self, key: str, hold: float) -> None:
-        """See `IdempotencyStore`. `hold` is that of `begin`, or 0 to give up the key."""
+        """See `IdempotencyStore`. `hold` is that of `begin`, or 0 to release the key."""
         if hold > 0:
             await self._store.propose(KeepLease(self._holds[key].lease))
         else:

@@ -18,7 +18,7 @@ __all__ = [
 
 @message(name="holon.work.JobInfo")
 class JobInfo:
-    """A job of a coordinator. Times are seconds since 1970."""
+    """A summary of a coordinator's job. Times are Unix timestamps in seconds."""
 
     id: str
     flow: str
@@ -35,7 +35,7 @@ class JobInfo:
 
 @message(name="holon.work.WorkerShare")
 class WorkerShare:
-    """What one worker has done of a job."""
+    """The part of a job that one worker has run."""
 
     worker: str
     tasks: int
@@ -44,9 +44,9 @@ class WorkerShare:
 
 @message(name="holon.work.JobTrace")
 class JobTrace:
-    """Where the time of a job went, since the coordinator that leads has it.
+    """A breakdown of a job's time, counted from when the current leader received the job.
 
-    `running_s` and `transfer_s` are sums over all batches, which run side by side.
+    `running_s` and `transfer_s` are sums over all batches, which run concurrently.
     """
 
     queued_s: float  # until the first worker had a batch
@@ -69,7 +69,7 @@ class LogLine:
 
 @message(name="holon.work.JobDetails")
 class JobDetails:
-    """A job, where its time went, and the last lines that its tasks have logged."""
+    """A job, a breakdown of its time, and the last lines that its tasks have logged."""
 
     info: JobInfo
     trace: JobTrace

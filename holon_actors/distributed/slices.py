@@ -22,8 +22,8 @@ def check_partitionable(data: Any, name: str) -> int:
         data[0:0]  # a dict or a set has a length too
     except (TypeError, KeyError, ValueError, AttributeError) as error:
         raise NotPartitionable(
-            f"partition={name!r}: data of type {type(data).__name__} cannot be cut into slices; use"
-            " a list, a tuple, text, bytes or an array, or map() for single items"
+            f"partition={name!r}: data of type {type(data).__name__} cannot be sliced; use"
+            " a list, a tuple, a string, bytes or an array, or map() for single items"
         ) from error
     return count
 

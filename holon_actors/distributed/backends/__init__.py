@@ -1,7 +1,7 @@
-"""Runs the tasks of a coordinator on a Dask or Ray cluster that is there already.
+"""Runs the tasks of a coordinator on an existing Dask or Ray cluster.
 
-The coordinator sees a worker for each worker of the cluster, so jobs, order, progress and errors
-are the same as with workers of Holon. Each batch becomes one task of the cluster.
+The coordinator sees one worker for each worker of the cluster, so jobs, ordering, progress and
+errors are the same as with Holon's own workers. Each batch becomes one task of the cluster.
 """
 
 from holon_actors.distributed.backends.backend_actor import BackendActor

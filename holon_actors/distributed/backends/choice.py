@@ -19,7 +19,9 @@ def cluster_at(url: str) -> Cluster:
     """
     scheme, separator, place = url.partition("://")
     if not separator or not place or scheme not in ("dask", "ray"):
-        raise ConfigError(f"backend={url!r}: 'dask://HOST:PORT', 'ray://auto' or 'ray://HOST:PORT'")
+        raise ConfigError(
+            f"backend={url!r}: expected 'dask://HOST:PORT', 'ray://auto' or 'ray://HOST:PORT'"
+        )
     if find_spec("distributed" if scheme == "dask" else "ray") is None:
         raise MissingExtra(scheme, f"backend={url!r}")
     if scheme == "dask":

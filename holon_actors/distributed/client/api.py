@@ -35,7 +35,7 @@ CANCEL_S = 0.05  # between two attempts
 
 
 class JobApi:
-    """The verbs of a `Coordinator` and of a `CoordinatorClient`."""
+    """The methods that `Coordinator` and `CoordinatorClient` share."""
 
     _contact: Contact
     _plain = False  # results without the classes of the flow: for the command line
@@ -53,7 +53,7 @@ class JobApi:
         progress: Callable[[Progress], None] | None = None,
     ) -> Any:
         """Run a flow on the workers and return its result, or raise its error. `progress` is called
-        whenever results have come.
+        whenever results arrive.
         """
         opening, check = self._opening(served, timeout, priority, hash_key)
         check_reduce(reduce, partition)
@@ -81,10 +81,11 @@ class JobApi:
         priority: int = 0,
         hash_key: str | None = None,
     ) -> Job:
-        """Hand over a job, and return it once it is accepted. It does not need this client.
+        """Submit a job, and return it once the coordinator has accepted it. The job keeps running
+        without this client.
 
-        Its result can be read for an hour after its end, see `SchedulingSettings.keep`. A job that
-        is submitted again with the same `id` is the same job.
+        Its result is available for an hour after it finishes, see `SchedulingSettings.keep`.
+        Submitting again with the same `id` returns the same job.
         """
         opening, check = self._opening(served, timeout, priority, hash_key)
         check_reduce(reduce, partition)
@@ -104,10 +105,10 @@ class JobApi:
         return Job(self._contact, job)
 
     def job(self, id: str, *, reduce: Reduce | None = None) -> Job:  # noqa: A002
-        """Return a job that was submitted, by this client or another one.
+        """Return a job that this client or another one has submitted.
 
-        Another client's function `reduce` is known here if it is a built-in one such as `sum`, or
-        of `math` or `operator`. Pass any other again.
+        Another client's `reduce` function is found automatically if it is a built-in such as `sum`,
+        or comes from `math` or `operator`. Pass any other function again.
         """
         known = self._contact.job(id)
         if known is None:
@@ -117,24 +118,24 @@ class JobApi:
         return Job(self._contact, known)
 
     async def jobs(self, most: int = 1_000) -> list[JobInfo]:
-        """Return the newest jobs of all clients, the newest first. Those that were submitted are
-        listed until they are forgotten, the others while they run.
+        """Return the most recent jobs of all clients, newest first. Submitted jobs are listed until
+        they expire, other jobs only while they run.
         """
         found: list[JobInfo] = await self._contact.ask(DescribeJobs(most))
         return found
 
     async def describe(self, id: str) -> JobDetails:  # noqa: A002
-        """Return how a job stands, where its time has gone, and the last lines that its tasks have
+        """Return a job's status, a breakdown of its time, and the last lines that its tasks have
         logged. Raises `JobNotFound`.
         """
         found: JobDetails | None = await self._contact.ask(DescribeJob(id))
         if found is None:
-            raise JobNotFound(f"no job {id!r} is known here")
+            raise JobNotFound(f"no job {id!r} is known to the coordinator")
         return found
 
     async def cancel(self, id: str) -> JobInfo:  # noqa: A002
-        """End a job without a result, for all clients. Returns how it has ended: it may have been
-        done before. Raises `JobNotFound`.
+        """Cancel a job, for all clients. Returns its final status, because it may have finished
+        already. Raises `JobNotFound`.
         """
         found = (await self.describe(id)).info
         while found.status == "running":
@@ -157,10 +158,10 @@ class JobApi:
         priority: int = 0,
         hash_key: str | None = None,
     ) -> AsyncGenerator[Any, None]:
-        """Run a flow on each item, and yield the results: in order, or as they come.
+        """Run a flow on each item, and yield the results in input order or as they complete.
 
-        `items` may be endless, and is read a bounded way ahead. The map ends with its loop, at once
-        if it is in `async with contextlib.aclosing(...)`.
+        `items` may be infinite: read-ahead is bounded. The map is cancelled when you leave its
+        loop, immediately if you wrap it in `async with contextlib.aclosing(...)`.
         """
         opening, check = self._opening(served, timeout, priority, hash_key)
         await self.wait_reachable()
@@ -209,7 +210,7 @@ class JobApi:
         return None
 
     async def wait_reachable(self, timeout: float = FIND_S) -> None:
-        """Wait until a coordinator that leads is known. Raises `CoordinatorUnreachable`."""
+        """Wait until the leading coordinator is known. Raises `CoordinatorUnreachable`."""
         await self._contact.find(timeout)
 
     async def _open(

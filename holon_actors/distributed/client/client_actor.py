@@ -69,7 +69,7 @@ class Contact:
                     await self.found.wait()
         except TimeoutError:
             reasons = "; ".join(f"{url}: {why}" for url, why in self.unreachable.items())
-            text = f"no coordinator leads: {reasons or 'none of those that answer'}"
+            text = f"no leading coordinator found: {reasons or 'no reachable one is the leader'}"
             raise CoordinatorUnreachable(text) from None
         if self.is_stopped:
             raise _stopped()
@@ -183,7 +183,7 @@ class ClientActor(Actor):
         for url in urls:
             if endpoint_text(url) not in self._dialled:
                 self._dialled.add(endpoint_text(url))
-                self._contact.unreachable[url] = "no answer yet"
+                self._contact.unreachable[url] = "no response yet"
                 self.spawn(PeerLink, url, COORDINATOR)
 
     def _greet(self, coordinator: ActorRef[Any]) -> None:

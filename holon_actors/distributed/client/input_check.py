@@ -29,14 +29,16 @@ def check_opening(opening: OpenJob) -> None:
     priority: Any = opening.priority
     hash_key: Any = opening.hash_key
     if timeout is not None and (not isinstance(timeout, int | float) or math.isnan(timeout)):
-        raise ConfigError(f"timeout={timeout!r}: seconds, or None")
+        raise ConfigError(f"timeout={timeout!r}: expected a number of seconds or None")
     if not isinstance(priority, int) or not -(2**63) <= priority < 2**63:
-        raise ConfigError(f"priority={priority!r}: a whole number of 64 bits")
+        raise ConfigError(f"priority={priority!r}: expected a 64-bit integer")
     if not isinstance(hash_key, str | None):
-        raise ConfigError(f"hash_key={hash_key!r}: text, or None")
+        raise ConfigError(f"hash_key={hash_key!r}: expected a string or None")
     identity: Any = opening.id
     if not isinstance(identity, str) or not identity.isprintable() or len(identity) > _ID_MAX:
-        raise ConfigError(f"id={identity!r:.60}: text on one line, of {_ID_MAX} characters at most")
+        raise ConfigError(
+            f"id={identity!r:.60}: expected a printable string of at most {_ID_MAX} characters"
+        )
     if opening.context and opening.code is None:  # a backend pickles it
         try:
             pack(opening.context)
@@ -50,9 +52,9 @@ def check_reduce(reduce: Any, partition: str | None) -> None:
     if reduce is None:
         return
     if not callable(reduce):
-        raise ConfigError(f"reduce={reduce!r}: a function, such as sum")
+        raise ConfigError(f"reduce={reduce!r}: expected a function, such as sum")
     if partition is None:
-        raise ConfigError("reduce= joins the results of slices: it needs partition=")
+        raise ConfigError("reduce= combines the results of slices, so it needs partition=")
 
 
 class InputCheck:
@@ -78,7 +80,7 @@ class InputCheck:
         parameters = body.parameters
         if name not in parameters.names and not parameters.takes_any_keyword:
             there = ", ".join(parameters.names) or "none"
-            text = f"partition={name!r}: the flow has no such parameter; there are: {there}"
+            text = f"partition={name!r}: the flow has no such parameter; parameters: {there}"
             raise FlowInputError(self._flow.meta.name, None, text)
         sample = data[:_SAMPLE]
         by_name = others or parameters.shape == "many"

@@ -17,7 +17,7 @@ __all__ = ["Job", "Progress"]
 @wire_named("holon_actors.distributed.client.job.Progress")
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far a job is, in tasks. `total` is None while the end of the input is unknown."""
+    """A job's progress, in tasks. `total` is None while the length of the input is unknown."""
 
     done: int
     total: int | None
@@ -33,12 +33,12 @@ class Job:
 
     @property
     def id(self) -> str:
-        """The name by which any client finds the job."""
+        """The ID by which any client can find the job."""
         return self._opened.opened.id
 
     @property
     def progress(self) -> Progress:
-        """How far the job is, as far as this client knows."""
+        """The job's progress, as last reported to this client."""
         return Progress(self._opened.received.count, self._opened.total)
 
     @property
@@ -48,7 +48,7 @@ class Job:
         return "running" if ended is None else ended.status
 
     def cancel(self) -> None:
-        """End the job without a result, for all clients."""
+        """Cancel the job, for all clients."""
         self._contact.cancel(self._opened)
 
     def __await__(self) -> Generator[Any, None, Any]:

@@ -55,5 +55,5 @@ def packed_others(others: dict[str, Any], flow: str) -> Packed:
     try:
         return pack(others)
     except CodecError as error:
-        error.add_note(f"parameters of flow {flow!r} beside the partition: {', '.join(others)}")
+        error.add_note(f"parameters of flow {flow!r} other than the partition: {', '.join(others)}")
         raise

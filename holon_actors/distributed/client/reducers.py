@@ -52,8 +52,8 @@ def known_by_name(name: str, job_id: str) -> Reduce | None:
         return _KNOWN[name]
     except KeyError:
         text = (
-            f"job {job_id!r} joins its results with {name.lstrip(_UNKNOWN)}, which only the client"
-            f" has that submitted it: pass job({job_id!r}, reduce=...)"
+            f"job {job_id!r} combines its results with {name.lstrip(_UNKNOWN)}, which only the"
+            f" submitting client has: pass job({job_id!r}, reduce=...)"
         )
         raise JobError(text) from None
 

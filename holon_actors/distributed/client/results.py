@@ -67,8 +67,8 @@ async def joined(parts: list[Any], flow: str) -> Any:
     for part in parts:
         if not hasattr(part, "__len__") or isinstance(part, dict | set):
             raise JobError(
-                f"flow {flow!r} returns a {type(part).__name__} for each slice: say how to join"
-                " them, as with reduce=sum"
+                f"flow {flow!r} returns a {type(part).__name__} for each slice: specify how to"
+                " combine the results, for example with reduce=sum"
             )
     steps = joining(parts or [[]])
     while True:

@@ -1,4 +1,4 @@
-"""Raft: a group of members that keep one replicated log, in spite of failures.
+"""Raft: a group of members that keep one replicated log despite failures.
 
 `RaftGroup` is a member in this process, `StateMachine` the base class of the replicated state,
 `RaftClient` a client outside of the group, and `RaftHost` is shared by members of several groups.
@@ -7,9 +7,9 @@
     core/      the decisions of Raft; pure: no clock, no disk, no network
     storage/   the log, one for all groups of a host, and the snapshots
     apply/     applies entries of the log to the state machine; pure
-    wire/      messages and requests as values that can be sent
+    wire/      messages and requests as serializable values
     member/    the actor that connects core, storage and state machine
-    client/    finds the leader, and repeats requests where that is safe
+    client/    finds the leader, and retries requests where that is safe
     machines/  ready-made state machines: a key-value store, a counter
 """
 

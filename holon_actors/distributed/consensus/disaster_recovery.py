@@ -29,8 +29,8 @@ __all__ = ["ForcedGroup", "force_new_group"]
 @wire_named("holon_actors.distributed.consensus.survivor.ForcedGroup")
 @dataclass(frozen=True, kw_only=True)
 class ForcedGroup:
-    """A group that was begun anew from the log of one member, up to the entry `last_index`.
-    `without` are the other members of the old group.
+    """A new group that was created from the log of one member, up to the entry `last_index`.
+    `without` lists the other members of the old group.
     """
 
     group: str
@@ -47,17 +47,17 @@ async def force_new_group(
     disk: Disk | None = None,
     rng: random.Random | None = None,
 ) -> tuple[ForcedGroup, ...]:
-    """Make the member `node_id` the only member of a new group, with all entries in its folder
-    `data_dir` (or on `disk`). Entries that were not committed are committed by this. Without
-    `group`, this is done for each group in the folder. The member must not be running. Start it as
-    usual afterwards, and add other members. `address` is needed if the log has no address of the
-    member, as it had been removed, or was not added yet.
+    """Make the member `node_id` the only member of a new group, with all entries in its data
+    directory `data_dir` (or on `disk`). Uncommitted entries become committed. Without `group`, this
+    applies to every group in the directory. The member must not be running. Afterwards, start it as
+    usual and add other members. Pass `address` if the log has no address for the member, because it
+    had been removed or not yet added.
 
-    Use this only if a majority is lost for good: members that are still running go on without this
-    one. Raises `ConfigError` if the folder has nothing of the group or the address is missing,
-    `InvalidAddress`, `DiskLocked` if the member is running, `FolderMismatch`, `LogCorrupted`,
-    `SnapshotCorrupted`, `StoreBroken`, `StorageError`, and `MissingExtra` for a compressed snapshot
-    if there is no `zstandard`.
+    Use this only if a majority is lost permanently: members that are still running continue without
+    this one. Raises `ConfigError` if the directory has no entries of the group or the address is
+    missing, `InvalidAddress`, `DiskLocked` if the member is running, `FolderMismatch`,
+    `LogCorrupted`, `SnapshotCorrupted`, `StoreBroken`, `StorageError`, and `MissingExtra` for a
+    compressed snapshot if `zstandard` is not installed.
     """
     own_disk = None
     if disk is None:
@@ -72,9 +72,9 @@ async def force_new_group(
 
 def _disk_in(data_dir: str | Path | None) -> OsDisk:
     if data_dir is None:
-        raise ConfigError("data_dir= is missing: the folder that the member's log is in")
+        raise ConfigError("data_dir= is missing: pass the directory that holds the member's log")
     if not any(Path(data_dir).glob("log-*")):  # otherwise a lock and a log would be created there
-        raise ConfigError(f"no member has a log in {str(data_dir)!r}")
+        raise ConfigError(f"there is no Raft log in {str(data_dir)!r}")
     return OsDisk(data_dir, lock=True)
 
 
@@ -95,7 +95,7 @@ def _logs(store: LogStore, node: str, group: str | None) -> list[GroupLog]:
     full = [log for log in logs if log.state.last_index]
     if not full:
         what = "any group" if group is None else f"the group {group}"
-        raise ConfigError(f"{node} has nothing of {what}")
+        raise ConfigError(f"{node} has no log entries of {what}")
     return full
 
 
@@ -118,7 +118,7 @@ class _Survivor:
         address = absolute_url(address) if address else dict(before.addresses).get(node)
         if address is None:
             raise ConfigError(
-                f"{node} was no member of {log.name} any more, or not yet: say where it will be"
+                f"{node} had been removed from {log.name}, or not yet added: specify its address"
                 " (address=, --address)"
             )
         checked_endpoint(address)

@@ -44,14 +44,14 @@ __all__ = [
 
 @wire_named("holon_actors.distributed.consensus.errors.NoLeader")
 class NoLeader(RaftError, TimeoutError):
-    """No leader answered in time, and nothing was done: try again.
+    """No leader responded in time, and the request had no effect. It is safe to retry.
 
-    `reason` is the last answer of the members that were asked.
+    `reason` is the last response from the members that the client tried.
     """
 
     def __init__(self, group: str, timeout_s: float, reason: str) -> None:
         super().__init__(
-            f"no leader of the Raft group {group} answered within {timeout_s:g} s: {reason}"
+            f"no leader of the Raft group {group} responded within {timeout_s:g} s: {reason}"
         )
         self.group = group
         self.timeout_s = timeout_s
@@ -60,12 +60,14 @@ class NoLeader(RaftError, TimeoutError):
 
 @wire_named("holon_actors.distributed.consensus.errors.SessionExpired")
 class SessionExpired(OutcomeUnknown):
-    """The group has dropped this client's session, as many other clients have come since, so it is
-    not known whether the command was applied. The next command opens a new session.
+    """The group has evicted this client's session to make room for newer clients, so it is unknown
+    whether the command was applied. The next command opens a new session.
     """
 
     def __init__(self, group: str, reason: str) -> None:
-        RaftError.__init__(self, f"the Raft group {group} has forgotten this client: {reason}")
+        RaftError.__init__(
+            self, f"the Raft group {group} has expired this client's session: {reason}"
+        )
         self.group = group
         self.timeout_s = 0.0
         self.reason = reason
@@ -73,10 +75,11 @@ class SessionExpired(OutcomeUnknown):
 
 @wire_named("holon_actors.distributed.consensus.errors.NotYet")
 class NotYet(RaftError, TimeoutError):
-    """The state has no answer to a read yet.
+    """The state machine has no result for a read yet.
 
-    Raised by a state machine's `query` to keep the read waiting: it is repeated when entries have
-    been applied. Raised by `read` when its timeout ends before there is an answer.
+    A state machine's `query` raises this to keep the read waiting: the member retries the query
+    after it has applied more entries. `read` raises it if its timeout expires before there is a
+    result.
     """
 
     def __init__(self, reason: str = "the state has no answer to it yet") -> None:
@@ -86,10 +89,10 @@ class NotYet(RaftError, TimeoutError):
 
 @wire_named("holon_actors.distributed.consensus.errors.CommandFailed")
 class CommandFailed(RaftError):
-    """The state machine's `apply` raised an exception for this command, on every member alike.
+    """The state machine's `apply` raised an exception for this command, the same on every member.
 
-    `type_name` and `message` are those of the exception. Changes that `apply` made before it are
-    kept.
+    `type_name` and `message` are those of the exception. Changes that `apply` made before it raised
+    are kept.
     """
 
     def __init__(self, type_name: str, message: str) -> None:
@@ -117,28 +120,30 @@ class ProposalTooLarge(RaftError, ValueError):
     """
 
     def __init__(self, size: int, limit: int) -> None:
-        super().__init__(f"a command of {size} bytes: proposal_bytes_max leaves room for {limit}")
+        super().__init__(
+            f"the command has {size} bytes, but proposal_bytes_max allows only {limit}"
+        )
         self.size = size
         self.limit = limit
 
 
 @wire_named("holon_actors.distributed.consensus.errors.ChangeRefused")
 class ChangeRefused(RaftError, ValueError):
-    """A change of members or a leadership transfer was refused.
+    """A membership change or a leadership transfer was rejected.
 
     `reason` is one of:
 
-    - "change-pending", "not-ready": try again later;
+    - "change-pending", "not-ready": retry later;
     - "duplicate-member", "not-a-member", "last-voter": correct the request;
-    - "not-caught-up": a new voter was too slow, or was not started. It stays a learner: check it
+    - "not-caught-up": a new voter was too slow, or was not started. It remains a learner: check it
       and add it again.
 
-    `detail` is the name of the member concerned; for an address in use, that of the member which
-    has it.
+    `detail` is the name of the member concerned. If an address is in use, it is the name of the
+    member that has the address.
     """
 
     def __init__(self, group: str, reason: str, detail: str = "") -> None:
-        text = f"the Raft group {group} refused: {reason}{detail and f' ({detail})'}"
+        text = f"the Raft group {group} rejected the change: {reason}{detail and f' ({detail})'}"
         advice = ADVICE.get(reason)
         super().__init__(f"{text}: {advice}" if advice else text)
         self.group = group
@@ -166,8 +171,8 @@ class MemberStopped(RaftError, RuntimeError):
 
 @wire_named("holon_actors.distributed.consensus.errors.GroupMismatch")
 class GroupMismatch(RaftError, ValueError):
-    """A folder or a member belongs to another group, or a folder or a name belongs to another
-    member. Correct the configuration.
+    """A data directory or a member belongs to another group, or a data directory or a name belongs
+    to another member. Correct the configuration.
     """
 
     def __init__(self, group: str, member: str, reason: str) -> None:
@@ -179,16 +184,17 @@ class GroupMismatch(RaftError, ValueError):
 
 @wire_named("holon_actors.distributed.consensus.errors.LogLost")
 class LogLost(RaftError):
-    """A member has lost entries that it had acknowledged: its folder was emptied or replaced by an
-    older copy, or its disk has lost writes. It must not take part again: remove it from the group,
-    and add a member with a new name and an empty folder.
+    """A member has lost entries that it had acknowledged: its data directory was emptied or
+    replaced by an older copy, or its disk has lost writes. The member must not rejoin: remove it
+    from the group, and add a member with a new name and an empty directory.
     """
 
     def __init__(self, group: str, member: str, reason: str) -> None:
         super().__init__(
-            f"the member {member} of the Raft group {group} has lost its log: {reason}. Its folder"
-            " was emptied, or is an old copy. Remove the member, and add another one with a new"
-            " name and an empty folder; or, to begin the group anew, empty the folders of all"
+            f"the member {member} of the Raft group {group} has lost its log: {reason}. Its data"
+            " directory was emptied or is an old copy. Remove the member, and add one with a new"
+            " name and an empty directory. To reset the group instead, empty the directories of"
+            " all members"
         )
         self.group = group
         self.member = member
@@ -200,8 +206,8 @@ class LogLost(RaftError):
     "holon_actors.distributed.consensus.storage.errors.FolderMismatch",
 )
 class FolderMismatch(RaftError, ValueError):
-    """The folder belongs to another member, or its format to another version. Correct the path of
-    the folder.
+    """The data directory belongs to another member, or has the format of another version. Correct
+    the path of the directory.
     """
 
     def __init__(self, file: str, what: str, found: object, wanted: object) -> None:
@@ -214,10 +220,10 @@ class FolderMismatch(RaftError, ValueError):
 
 @wire_named("holon_actors.distributed.consensus.errors.NewerFormat")
 class NewerFormat(FolderMismatch):
-    """A newer version of holon-actors has written a file. The folder was not changed. Install what
-    `needed` says, as `pip install` takes it: "holon-actors>=0.2.0".
+    """A newer version of holon-actors has written a file. The data directory was not changed.
+    `needed` is the requirement to pass to `pip install`, such as "holon-actors>=0.2.0".
 
-    `found` and `wanted` are the version of the file's format, and the newest that is known here.
+    `found` is the file's format version, and `wanted` the newest that this installation supports.
     """
 
     def __init__(self, found: int | str, wanted: int | str, file: str = "") -> None:
@@ -226,8 +232,8 @@ class NewerFormat(FolderMismatch):
 
     def __str__(self) -> str:
         return (
-            f"{self.file!r} has {self.what} {self.found} of its format, and {self.wanted} is the"
-            f' newest that is known here: install "{self.needed}"'
+            f"{self.file!r} has format {self.what} {self.found}, but the newest that this"
+            f' installation supports is {self.wanted}: install "{self.needed}"'
         )
 
 

@@ -27,7 +27,7 @@ __all__ = [
 @wire_named("holon_actors.distributed.consensus.events.LeaderChanged")
 @dataclass(frozen=True, slots=True)
 class LeaderChanged:
-    """This member follows a new leader, or knows no leader any more (None)."""
+    """This member follows a new leader, or no longer knows a leader (None)."""
 
     leader: str | None
     term: int
@@ -56,8 +56,8 @@ class Applied:
 @wire_named("holon_actors.distributed.consensus.events.MessageRefused")
 @dataclass(frozen=True, slots=True)
 class MessageRefused:
-    """Messages that no correct member would send have arrived and were dropped: `count` for this
-    `reason` since the last such event.
+    """This member has dropped invalid messages, which no correct member would send. `count` is
+    their number for this `reason` since the last such event.
     """
 
     sender: str
@@ -68,7 +68,7 @@ class MessageRefused:
 @wire_named("holon_actors.distributed.consensus.events.SnapshotFailed")
 @dataclass(frozen=True, slots=True)
 class SnapshotFailed:
-    """A snapshot of the state could not be taken. The log grows until one can be taken."""
+    """A snapshot of the state could not be taken. The log grows until a snapshot succeeds."""
 
     reason: str
 

@@ -53,20 +53,20 @@ class RaftGroup:
         async with RaftGroup("a", members, Tally(), data_dir=path) as group:
             await group.propose({"add": 1}, timeout=2.0)
 
-    `members` are the first members of the group, with their addresses by name. Once the group has
-    begun, the members are in its log, and only this member's own address is used. A member that is
-    added later starts with `join=True`. `machine` must be a new state machine, as its state comes
-    from the folder. `group` is the name of the group, to distinguish groups that share actor
-    systems.
+    `members` maps the names of the initial members to their addresses. It only bootstraps the
+    group: after that, the log determines the members, and only this member's own address is used. A
+    member that is added later starts with `join=True`. `machine` must be a new state machine,
+    because its state is loaded from the data directory. `group` is the name of the group, which
+    distinguishes groups that share actor systems.
 
-    Members of several groups in one process can share a `host`. Without it, the member needs a
-    `data_dir` (or `disk`) of its own, and creates an actor system that listens at its address,
-    unless `system` is given. `security` and `insecure` are those of the actor system.
+    Members of several groups in one process can share a `host`. Without one, the member needs its
+    own `data_dir` (or `disk`), and creates an actor system that listens at its address, unless you
+    pass `system`. `security` and `insecure` are those of the actor system.
 
     Raises `ConfigError` and `InvalidAddress`. Entering raises `GroupMismatch`, `FolderMismatch`,
     `LogLost`, `LogCorrupted`, `SnapshotCorrupted`, `StorageError` (`DiskLocked` if another process
-    uses the folder) and `MissingExtra` (the folder has a compressed snapshot, and `zstandard` is
-    not installed), and then leaves the folder as it was.
+    uses the directory) and `MissingExtra` (the directory has a compressed snapshot, and `zstandard`
+    is not installed). In these cases the directory is left unchanged.
     """
 
     def __init__(
@@ -100,9 +100,11 @@ class RaftGroup:
                 insecure=insecure,
             )
         elif data_dir is not None or system is not None or disk is not None:
-            raise ConfigError("data_dir=, disk= and system= are the host's, so not with host=")
+            raise ConfigError("with host=, pass data_dir=, disk= and system= to the host instead")
         elif host.node_id != node_id:
-            raise ConfigError(f"the host is {host.node_id}, so it cannot have the member {node_id}")
+            raise ConfigError(
+                f"the member {node_id} must have the name of its host, {host.node_id}"
+            )
         self.node_id = node_id
         self.group = group
         self._members = members
@@ -144,22 +146,22 @@ class RaftGroup:
         committed.
 
         The command is applied once, even if it has to be sent several times. `timeout` is in
-        seconds. Raises `NoLeader` (nothing was done), `OutcomeUnknown` (the command may have been
-        applied), `CommandFailed` (`apply` raised an exception), `ProposalTooLarge`, `CodecError` if
-        the command cannot be sent, and `MemberStopped`.
+        seconds. Raises `NoLeader` (the command had no effect), `OutcomeUnknown` (the command may
+        have been applied), `CommandFailed` (`apply` raised an exception), `ProposalTooLarge`,
+        `CodecError` if the command cannot be serialized, and `MemberStopped`.
         """
         return await self._calls.propose(command, timeout)
 
     async def read(
         self, request: Any = None, timeout: float | None = None, *, lease: bool = False
     ) -> Any:
-        """Return the answer of `query`, from a state with all commands that were committed before
-        the call.
+        """Return the result of `query`. The read is linearizable: it sees all commands that were
+        committed before the call.
 
-        With `lease`, the leader may answer without asking the other members, if `lease_reads` is
-        set. That is safe as long as clocks differ by no more than `lease_drift`. Raises `NoLeader`,
-        `NotYet` (`query` had no answer within the timeout), `QueryFailed`, `ProposalTooLarge`,
-        `CodecError` and `MemberStopped`.
+        With `lease`, the leader may respond without contacting the other members, if `lease_reads`
+        is set. That is safe as long as clock rates differ by no more than `lease_drift`. Raises
+        `NoLeader`, `NotYet` (`query` had no result within the timeout), `QueryFailed`,
+        `ProposalTooLarge`, `CodecError` and `MemberStopped`.
         """
         return await self._calls.read(request, timeout, lease)
 
@@ -196,8 +198,8 @@ class RaftGroup:
     async def add(
         self, name: str, address: str, *, learner: bool = False, timeout: float = _CHANGE_S
     ) -> None:
-        """Add a member. It begins as a learner and gets a vote once it has caught up; with
-        `learner`, it stays a learner. Start the new member with `join=True`. `timeout` is in
+        """Add a member. It starts as a learner and becomes a voter once it has caught up; with
+        `learner`, it remains a learner. Start the new member with `join=True`. `timeout` is in
         seconds. Raises `ConfigError` for an invalid name or address, `ChangeRefused`, `NoLeader`
         and `OutcomeUnknown`.
         """
@@ -209,7 +211,7 @@ class RaftGroup:
         await self._change(timeout, remove=[name])
 
     async def promote(self, name: str, *, timeout: float = _CHANGE_S) -> None:
-        """Give a learner a vote once it has caught up. Raises the errors of `add`."""
+        """Make a learner a voter once it has caught up. Raises the errors of `add`."""
         await self._change(timeout, promote=[name])
 
     async def demote(self, name: str, *, timeout: float = _CHANGE_S) -> None:
@@ -223,13 +225,16 @@ class RaftGroup:
         log. Raises the errors of `add`.
         """
         if target == "":
-            raise ConfigError("target='': a member's name, or None for whichever is furthest")
+            raise ConfigError(
+                "target='': expected a member's name, or None for the most up-to-date voter"
+            )
         await self._calls.change(HandOver(target or ""), timeout)
 
     async def snapshot(self, timeout: float | None = None) -> int:
         """Have this member take a snapshot of its state now. Returns the index of the last entry in
-        it. Raises `ChangeRefused` if the state cannot be packed or the disk is full,
-        `MemberStopped`, and `AskTimeout` after `timeout` seconds; the snapshot is then still taken.
+        the snapshot. Raises `ChangeRefused` if the state cannot be serialized or the disk is full,
+        `MemberStopped`, and `AskTimeout` after `timeout` seconds, in which case the snapshot is
+        still taken.
         """
         self._started_state  # noqa: B018  # raises an error if the member was not started
         assert self._ref is not None
@@ -260,8 +265,8 @@ class RaftGroup:
     # --- start and stop ---
 
     async def serve_forever(self) -> NoReturn:
-        """Take part until the caller is cancelled. Raises `MemberStopped` when the member goes out
-        of service, so that the process ends and its supervisor notices.
+        """Run until the caller is cancelled. Raises `MemberStopped` when the member goes out of
+        service, so that the process exits and its supervisor notices.
         """
         await self._started_state.ended.wait()
         raise self._stopped()
@@ -269,7 +274,7 @@ class RaftGroup:
     async def start(self) -> None:
         """Start the member; `async with` does this. A `RaftGroup` can be started only once."""
         if self._member_state is not None:
-            raise ConfigError("it has been started before: make another RaftGroup")
+            raise ConfigError("this member has been started before: create a new RaftGroup")
         host, system = self._host, self._host.system
         if self._own_host is not None:
             await self._own_host.start()
@@ -313,8 +318,8 @@ class RaftGroup:
         read_member(self.status(), readings)
 
     async def close(self) -> None:
-        """Stop the member. Its log and snapshots stay in the folder. A leader first transfers its
-        leadership if another voter is active. A second call waits for the first.
+        """Stop the member. Its log and snapshots stay in the data directory. A leader first
+        transfers its leadership if another voter is active. A second call waits for the first.
         """
         async with self._closing:
             await self._close()

@@ -36,8 +36,8 @@ class RaftHost:
 
     With `system`, the host uses that actor system and does not stop it. Otherwise it creates one
     with the name `node_id` that listens at `address`. With `disk`, the host uses that instead of a
-    folder. The log is read when the host is entered, so a member that has stopped can only be
-    started again with a new host.
+    data directory. The log is read when the host is entered, so a member that has stopped can only
+    be restarted with a new host.
     """
 
     def __init__(
@@ -52,10 +52,10 @@ class RaftHost:
         insecure: bool = False,
     ) -> None:
         if (data_dir is None) == (disk is None):
-            raise ConfigError("a member needs data_dir=, the folder that its log is in")
+            raise ConfigError("a member needs data_dir=, the directory for its log")
         if system is None:
             if address is None:
-                raise ConfigError("a member needs the address that it listens at, or a system=")
+                raise ConfigError("a member needs an address to listen at, or system=")
             system = ActorSystem(
                 node_id,
                 bind=absolute_url(address).partition("?")[0],
@@ -82,19 +82,19 @@ class RaftHost:
 
     @contextmanager
     def telling_folder(self) -> Iterator[None]:
-        """Add the path of the folder to errors about its contents."""
+        """Add the path of the data directory to errors about its contents."""
         try:
             yield
         except (RaftError, MissingExtra) as error:
             if self._data_dir is not None:
-                error.add_note(f"the folder is {Path(self._data_dir).absolute()}")
+                error.add_note(f"the data directory is {Path(self._data_dir).absolute()}")
             raise
 
     async def start(self) -> None:
         """Start listening and open the log. Raises `LogCorrupted`, `FolderMismatch`,
-        `SnapshotCorrupted`, `DiskLocked` if another member uses the folder, other kinds of
+        `SnapshotCorrupted`, `DiskLocked` if another member uses the data directory, other kinds of
         `StorageError`, `MissingExtra` if there is a compressed snapshot and no `zstandard`, and the
-        errors of listening.
+        errors of binding the address.
         """
         self.system.clock()  # the first use of the system starts listening
         disk = self._disk

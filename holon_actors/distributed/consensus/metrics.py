@@ -12,21 +12,28 @@ if TYPE_CHECKING:
 
 __all__ = ["METRICS", "read_log", "read_member"]
 
-LEADS = Metric("holon_raft_leads", "gauge", "1 for the member that leads the group.", ("group",))
-TERM = Metric("holon_raft_term", "gauge", "The term. Each election begins a new one.", ("group",))
-MEMBERS = Metric("holon_raft_members", "gauge", "Members of the group.", ("group",))
+LEADS = Metric("holon_raft_leads", "gauge", "1 if this member is the leader.", ("group",))
+TERM = Metric("holon_raft_term", "gauge", "Current term. Each election increments it.", ("group",))
+MEMBERS = Metric("holon_raft_members", "gauge", "Number of members in the group.", ("group",))
 COMMITTED = Metric(
-    "holon_raft_committed_index", "gauge", "The last entry that a majority has.", ("group",)
+    "holon_raft_committed_index", "gauge", "Index of the last committed entry.", ("group",)
 )
-APPLIED = Metric("holon_raft_applied_index", "gauge", "The last entry applied here.", ("group",))
+APPLIED = Metric(
+    "holon_raft_applied_index",
+    "gauge",
+    "Index of the last entry that this member has applied.",
+    ("group",),
+)
 BEHIND = Metric(
     "holon_raft_entries_behind",
     "gauge",
-    "Entries that another member lacks, as its leader knows.",
+    "Replication lag of another member in entries, as seen by the leader.",
     ("group", "member"),
 )
-REFUSED = Metric("holon_raft_refused_total", "counter", "Messages that were refused.", ("group",))
-LOG_BYTES = Metric("holon_raft_log_bytes", "gauge", "Size of the log, of all groups together.")
+REFUSED = Metric(
+    "holon_raft_refused_total", "counter", "Invalid messages that were rejected.", ("group",)
+)
+LOG_BYTES = Metric("holon_raft_log_bytes", "gauge", "Size of the log in bytes, for all groups.")
 SYNCED = Metric("holon_raft_records_synced_total", "counter", "Records written and synced to disk.")
 
 METRICS = (LEADS, TERM, MEMBERS, COMMITTED, APPLIED, BEHIND, REFUSED, LOG_BYTES, SYNCED)

@@ -14,8 +14,8 @@ __all__ = ["CoreSettings", "RaftSettings"]
 @wire_named("holon_actors.distributed.consensus.settings.RaftSettings")
 @dataclass(frozen=True, kw_only=True)
 class RaftSettings:
-    """The settings of a member; all members should have the same. Raises `ConfigError` for bad
-    values.
+    """The settings of a member. Use the same values on all members. Raises `ConfigError` for
+    invalid values.
     """
 
     # The length of a tick of `core`. With 10 ticks to an election, a lost leader is replaced after
@@ -47,17 +47,19 @@ class RaftSettings:
     def __post_init__(self) -> None:
         for name in ("tick_s", "attempt_s", "pause_s"):
             if not getattr(self, name) > 0:
-                raise ConfigError(f"RaftSettings({name}={getattr(self, name)}): more than 0")
+                raise ConfigError(
+                    f"RaftSettings({name}={getattr(self, name)}): must be greater than 0"
+                )
         for name, value in vars(self).items():
             if type(value) is int and value < 1:
-                raise ConfigError(f"RaftSettings({name}={value}): at least 1")
+                raise ConfigError(f"RaftSettings({name}={value}): must be at least 1")
         if self.batch_bytes > self.core.proposal_bytes_max:
             raise ConfigError(
-                f"RaftSettings(batch_bytes={self.batch_bytes}): at most core.proposal_bytes_max,"
-                f" which is {self.core.proposal_bytes_max}"
+                f"RaftSettings(batch_bytes={self.batch_bytes}): must be at most"
+                f" core.proposal_bytes_max, which is {self.core.proposal_bytes_max}"
             )
 
     @property
     def election_s(self) -> float:
-        """The shortest time without a leader after which an election begins, in seconds."""
+        """The minimum election timeout, in seconds."""
         return self.tick_s * self.core.election_ticks

@@ -26,27 +26,30 @@ class StateMachine:
     __slots__ = ()
 
     def apply(self, command: Any) -> Any:
-        """Change the state. The returned codec value is the result of `propose`.
+        """Change the state. The return value, which the codec must be able to serialize, is the
+        result of `propose`.
 
         An exception is a result too: `propose` raises `CommandFailed`, the same on every member,
-        and the log goes on. Earlier changes of the call are kept, so check the command before
-        changing anything. A MemoryError stops the member instead, as the other members may have had
-        enough memory.
+        and the member continues with the next entry. Changes made before the exception are kept, so
+        validate the command before you change anything. A MemoryError stops the member instead,
+        because the other members may have had enough memory.
         """
         raise NotImplementedError
 
     def query(self, request: Any) -> Any:
-        """Answer a read. Must not change the state, as a read runs on one member only.
+        """Return the result of a read. Must not change the state, because a read runs on one member
+        only.
 
-        Raise `NotYet` (of `consensus`) if there is no answer yet, for example when a client waits
-        for a change. The read then waits at the member, and `query` is repeated often, so it must
-        be quick.
+        Raise `consensus.NotYet` if there is no result yet, for example when a client waits for a
+        change. The read then waits at the member, which calls `query` repeatedly, so it must be
+        quick.
         """
         raise NotImplementedError
 
     def snapshot(self) -> Any:
-        """Return the whole state as one codec value, which `restore` takes. It is packed in one go:
-        for a state of more than a few megabytes, override `snapshot_parts` instead.
+        """Return the whole state as one serializable value, which `restore` accepts. It is
+        serialized in one step: for a state of more than a few megabytes, override `snapshot_parts`
+        instead.
         """
         raise NotImplementedError
 
@@ -57,9 +60,10 @@ class StateMachine:
     # --- optional ---
 
     def snapshot_parts(self) -> Iterable[Any]:
-        """Yield the whole state in parts, for a large state. The parts are fetched one by one, and
-        packed and written between other work. Commands are applied meanwhile, so the parts must
-        show the state at the time of the call, for example by means of a shallow copy.
+        """Yield the whole state in parts, for a large state. The member fetches, serializes and
+        writes the parts one by one, between other work. It keeps applying commands meanwhile, so
+        the parts must show the state at the time of the call, for example by means of a shallow
+        copy.
         """
         yield self.snapshot()
 
@@ -74,10 +78,10 @@ class StateMachine:
         return None
 
     def advance(self, now: float) -> None:
-        """Take the group's time, `now`, in seconds since the group was founded.
+        """Receive the group's time, `now`, in seconds since the group was bootstrapped.
 
-        The time comes from the log, so it is the same on all members. It never goes back, is at
-        most as fast as the fastest member's clock, and stands still while there is no leader.
+        The time comes from the log, so it is the same on all members. It never goes backwards, runs
+        at most as fast as the fastest member's clock, and stands still while there is no leader.
         Called before the commands that were proposed at that time, and when `deadline` is due.
         """
 
@@ -101,4 +105,6 @@ def check_machine(machine: StateMachine) -> None:
     kind = type(machine)
     for names in _NEEDED:
         if all(getattr(kind, name, None) is getattr(StateMachine, name) for name in names):
-            raise ConfigError(f"{kind.__name__} has no {' or '.join(names)}: see StateMachine")
+            raise ConfigError(
+                f"{kind.__name__} must implement {' or '.join(names)}: see StateMachine"
+            )

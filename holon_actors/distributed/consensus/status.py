@@ -26,14 +26,14 @@ class MemberStatus:
 class RaftStatus:
     """The status of a member at one moment.
 
-    `group_id` has 16 hexadecimal digits and is the same on all members of a group. A group that
-    began with other members has another id. It is all zeros on a joining member that has no contact
-    yet.
+    `group_id` has 16 hexadecimal digits and is the same on all members of a group. A group that was
+    bootstrapped with other members has a different ID. It is all zeros on a joining member that has
+    had no contact with the group yet.
 
-    `role` is "follower", "pre-candidate", "candidate", "leader" or "stopped"; then `stopped` is the
-    cause. `leader` is "" if the member knows no leader. Entries before `first_index` are only in
-    the snapshot at `snapshot_index`. `durable_index` is that of this member's disk. `now` is the
-    group's time in seconds.
+    `role` is "follower", "pre-candidate", "candidate", "leader" or "stopped"; in the last case
+    `stopped` is the cause. `leader` is "" if the member knows no leader. Entries before
+    `first_index` are only in the snapshot at `snapshot_index`. `durable_index` is the last entry
+    that is durable on this member's disk. `now` is the group's time in seconds.
     """
 
     group: str

@@ -81,7 +81,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._cluster = None if backend is None else cluster_at(backend)
         if backend is None and not self._workers and bind is None and system is None:
             raise ConfigError(
-                "Coordinator(...) needs workers= to connect to, or bind= for workers to connect to it"
+                "Coordinator(...) needs workers= to connect to, or bind= to accept workers"
             )
         self._use_system(
             system,

@@ -7,12 +7,12 @@ from holon_actors.telemetry.metric_values import Metric, Readings
 
 __all__ = ["METRICS", "read_coordinator"]
 
-LEADS = Metric("holon_coordinator_leads", "gauge", "1 for the coordinator that leads.")
-WORKERS = Metric("holon_workers", "gauge", "Workers that can be reached.")
-SLOTS = Metric("holon_worker_slots", "gauge", "Batches that all workers run at a time.")
-JOBS = Metric("holon_jobs_under_way", "gauge", "Jobs that have not ended.")
-WAITING = Metric("holon_tasks_waiting", "gauge", "Tasks that no worker has begun.")
-UNDER_WAY = Metric("holon_tasks_under_way", "gauge", "Tasks that are at workers.")
+LEADS = Metric("holon_coordinator_leads", "gauge", "1 if this coordinator is the leader.")
+WORKERS = Metric("holon_workers", "gauge", "Reachable workers.")
+SLOTS = Metric("holon_worker_slots", "gauge", "Batches that all workers can run concurrently.")
+JOBS = Metric("holon_jobs_under_way", "gauge", "Jobs that have not finished.")
+WAITING = Metric("holon_tasks_waiting", "gauge", "Tasks that no worker has started.")
+UNDER_WAY = Metric("holon_tasks_under_way", "gauge", "Tasks in flight on workers.")
 
 METRICS = (LEADS, WORKERS, SLOTS, JOBS, WAITING, UNDER_WAY)
 

@@ -38,12 +38,12 @@ GROUP = "jobs"
 @wire_named("holon_actors.distributed.coordinator.replicated_store.Consensus")
 @dataclass(frozen=True, kw_only=True)
 class Consensus:
-    """Lets several coordinators hold their jobs together, so that any of them may die.
+    """Replicates jobs across several coordinators with Raft, so that any one of them may fail.
 
-    `members` are the addresses of all coordinators, this one among them, and `data_dir` is a folder
-    of this one's own. The actor systems of all coordinators have the same name, or their addresses
-    contain it: "tcp://127.0.0.1:7400?peer=NAME". With `join` this one waits to be added to a group
-    that is there, in the place of one that has lost its folder.
+    `members` lists the addresses of all coordinators, including this one, and `data_dir` is this
+    coordinator's own data directory. The actor systems of all coordinators must have the same name,
+    or their addresses must contain it: "tcp://127.0.0.1:7400?peer=NAME". With `join`, this
+    coordinator waits to be added to an existing group, to replace one that has lost its data.
     """
 
     members: Sequence[str]
@@ -156,7 +156,7 @@ class ReplicatedStore:
         else:
             # If the next leader has committed the change, the table here may still lack it.
             is_kept = counts and self._leads(change.epoch)
-            then(None if is_kept else JobNotKept("another coordinator leads"))
+            then(None if is_kept else JobNotKept("another coordinator is the leader"))
 
     async def _settled(self, change: Change) -> Any:
         """Propose a change until it is known what became of it. To make one twice does no harm.

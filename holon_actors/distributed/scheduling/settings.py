@@ -15,7 +15,7 @@ _KEEP = ("keep", "keep_max", "keep_bytes_max")
 @wire_named("holon_actors.distributed.scheduling.settings.SchedulingSettings")
 @dataclass(frozen=True, kw_only=True)
 class SchedulingSettings:
-    """Limits of one scheduler, with times in seconds. Raises `ConfigError` if one is wrong."""
+    """The limits of a scheduler, with times in seconds. Raises `ConfigError` for invalid values."""
 
     batch: float = 0.05  # of work in one batch: longer costs less, and spreads worse
     slice: float = 0.25  # the same for the slices of a partition, which cost more to join
@@ -31,6 +31,6 @@ class SchedulingSettings:
     def __post_init__(self) -> None:
         for name in ("batch", "slice", "batch_max", "batch_bytes_max", "poison_threshold", *_KEEP):
             if not getattr(self, name) > 0:
-                raise ConfigError(f"{name}={getattr(self, name)}: more than 0")
+                raise ConfigError(f"{name}={getattr(self, name)}: must be greater than 0")
         if not self.straggler_factor > 1:
-            raise ConfigError(f"straggler_factor={self.straggler_factor}: more than 1")
+            raise ConfigError(f"straggler_factor={self.straggler_factor}: must be greater than 1")

@@ -170,7 +170,7 @@ class EntryReader:
             items = iter(decoder.items(data))
             values = next(items, ())
             if len(values) != _HEADER_FIELDS:
-                raise CodecError("an entry without a header")
+                raise CodecError("the entry has no header")
             header = EntryHeader._make(values)
             _check(header)
             return header, _commands(decoder, items)
@@ -204,14 +204,14 @@ def _entries(decoder: Decoder, items: Iterable[list[Any]]) -> list[Reading]:
     # At a start this decodes up to a million entries. Hence the inlined tests, which are those of
     # `_check` for the most common headers.
     if decoder.classes:
-        raise CodecError("classes, which each entry numbers for itself")
+        raise CodecError("entries with classes must be decoded one at a time")
     found: list[Reading] = []
     commands: list[Command] = []
     for item in items:
         if len(item) == _COMMAND_FIELDS and found:
             sequence, class_id, value = item
             if type(sequence) is not int or not 0 < sequence <= _LARGEST:
-                raise CodecError("a command without its number")
+                raise CodecError("a command has no valid sequence number")
             if class_id != 0 or type(value) not in LEAVES:
                 value = decoder.value(class_id, value)
             commands.append((sequence, value))
@@ -229,7 +229,7 @@ def _entries(decoder: Decoder, items: Iterable[list[Any]]) -> list[Reading]:
             commands = []
             found.append((item, commands))
         else:
-            raise CodecError("neither a header nor a command")
+            raise CodecError("an item is neither a header nor a command")
     return found
 
 
@@ -238,7 +238,7 @@ def _commands(decoder: Decoder, items: Iterable[list[Any]]) -> list[Command]:
     commands = []
     for item in items:
         if len(item) != 3 or type(item[0]) is not int or not 0 < item[0] <= _LARGEST:
-            raise CodecError("a command without its number")
+            raise CodecError("a command has no valid sequence number")
         commands.append((item[0], value(item[1], item[2])))
     return commands
 
@@ -251,8 +251,8 @@ def _check(header: Sequence[Any]) -> None:
         or not 0 <= number <= _LARGEST
         or not 0 <= below <= _LARGEST
     ):
-        raise CodecError("a header that is none")
+        raise CodecError("the entry's header is invalid")
     if type(stamp) is not float or not 0 <= stamp < _NEVER:
-        raise CodecError("a time that is none")
+        raise CodecError("the entry's timestamp is invalid")
     if type(left_out) is not list or (left_out and {*map(type, left_out)} != {int}):
-        raise CodecError("a list of numbers that is none")
+        raise CodecError("the entry's list of omitted sequence numbers is invalid")

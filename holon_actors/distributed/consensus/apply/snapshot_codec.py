@@ -127,7 +127,7 @@ def checked_head(head: Any) -> list[Any]:
     `UnreadableSnapshot`.
     """
     if type(head) is not list or not head or type(head[0]) is not int:
-        raise UnreadableSnapshot("its head has no format")
+        raise UnreadableSnapshot("its header has no format version")
     version, *values = head
     if version > SNAPSHOT_FORMAT:
         raise NewerFormat(version, SNAPSHOT_FORMAT)
@@ -185,7 +185,7 @@ class PartReader:
         self._part_at = self._offset
         size = self._take_size()
         if size > PART_BYTES_MAX:
-            raise self._unreadable(f"{size} bytes: at most {PART_BYTES_MAX} can be")
+            raise self._unreadable(f"{size} bytes exceed the limit of {PART_BYTES_MAX}")
         blocks = []
         for at in range(0, size, BLOCK_BYTES):
             block = yield from self._block(min(BLOCK_BYTES, size - at))
@@ -195,7 +195,7 @@ class PartReader:
     def _block(self, size: int) -> Unpacking[bytes]:
         length = _LENGTH.unpack(self._take(_LENGTH.size))[0]
         if length > size:
-            raise self._unreadable(f"a block of {length} bytes for {size}")
+            raise self._unreadable(f"a block has {length} bytes, expected at most {size}")
         stored = self._take(length)
         if length == size:
             if size == BLOCK_BYTES:
@@ -215,7 +215,7 @@ class PartReader:
                 return unpacked
         except self._zstandard.ZstdError as error:
             raise self._unreadable(str(error)) from error
-        raise self._unreadable(f"a block that does not unpack to {size} bytes")
+        raise self._unreadable(f"a block does not decompress to {size} bytes")
 
     def _take_size(self) -> int:
         size: int = _SIZE.unpack(self._take(_SIZE.size))[0]
@@ -229,7 +229,7 @@ class PartReader:
             self._ahead = self._read(self._offset, max(size, _AHEAD))
             data = self._ahead[:size]
         if len(data) != size:
-            raise self._unreadable(f"cut off at byte {self._offset} of {self._size}")
+            raise self._unreadable(f"truncated at byte {self._offset} of {self._size}")
         self._offset += size
         return data
 

@@ -103,7 +103,7 @@ class BaseClient:
             return value_of(outcome)
         except CodecError as error:
             raise self._unknown(
-                f"it was applied, but its result cannot be read: {error}"
+                f"the command was applied, but its result cannot be read: {error}"
             ) from error
 
     async def read(self, request: Any, timeout: float | None, lease: bool) -> Any:
@@ -132,7 +132,7 @@ class BaseClient:
         loop = self._system.loop
         timeout_s = checked_timeout(timeout_s)
         ends_at = loop.time() + timeout_s
-        reason = "it was not sent yet"
+        reason = "the request has not been sent yet"
         while (left := ends_at - loop.time()) > 0:
             try:
                 answers, pause_due = await self._sender.ask(lambda: request, attempt_s=left)
@@ -212,7 +212,7 @@ class BaseClient:
             return
         batch = call.batch
         batch.give_up(call)
-        reason = "the answer is still awaited" if batch.asking else batch.reason
+        reason = "no response has arrived yet" if batch.asking else batch.reason
         call.answer.set_exception(self._unanswered(batch, timeout_s, reason))
 
     def _unanswered(self, batch: Batch, timeout_s: float, reason: str) -> NoLeader | OutcomeUnknown:

@@ -62,14 +62,14 @@ class Batch:
         self.ends_at = inf
         self.maybe = False
         self.session = 0
-        self.reason = "it was not sent yet"
+        self.reason = "the request has not been sent yet"
         self._data: bytes | None = None
 
     def add(self, sequence: int, value: Any, answer: asyncio.Future[Outcome]) -> ClientCall | None:
         """Add a call. Returns None if the batch has no room for it. Raises what `CommandPacker.add`
         does.
         """
-        assert self._data is None, "it is on its way"
+        assert self._data is None, "the batch is in flight"
         if not self.body.add(sequence, value):
             return None
         call = ClientCall(sequence, self, answer)

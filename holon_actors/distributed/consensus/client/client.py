@@ -23,7 +23,7 @@ _HEARTBEAT_S = 0.5
 
 class RaftClient:
     """A client of a Raft group. Sends its calls to the leader, and tries the other members if one
-    does not answer.
+    does not respond.
 
         async with RaftGroup.client(members) as client:
             await client.propose({"add": 1}, timeout=2.0)
@@ -102,7 +102,7 @@ class RaftClient:
     def _calls(self) -> BaseClient:
         self._must_be_entered()
         if self._closed:
-            raise ConfigError("the client is closed: make another one")
+            raise ConfigError("the client is closed: create a new one")
         if self._open_calls is None:
             system = self._system
             assert system is not None

@@ -22,7 +22,7 @@ _TICK_S = 1e-6
 def checked_timeout(timeout_s: float) -> float:
     """A time limit that clocks can count with: what is over already is 0. Raises `ConfigError`."""
     if math.isnan(timeout_s):
-        raise ConfigError("timeout=nan: seconds, or None")
+        raise ConfigError("timeout=nan: expected a number of seconds or None")
     return max(0.0, timeout_s)
 
 

@@ -101,7 +101,7 @@ class Pipeline:
             encoder, self._encoder = self._encoder, None  # dropped after an error: it may be large
             batch = Batch(self._body_max, encoder)
             call = batch.add(number, value, answer)
-            assert call is not None, "it is the first"
+            assert call is not None, "an empty batch has room"
             self._waiting.append(batch)
         if self._may_go_at_once:
             self._starting = True
@@ -146,7 +146,7 @@ class Pipeline:
         try:
             while batch.waited_for:
                 if self._system._shutdown is not None:
-                    raise NoLeader(self._sender.group, 0.0, "the actor system here is shut down")
+                    raise NoLeader(self._sender.group, 0.0, "the local actor system is shut down")
                 await self._attempt(batch)
         except Exception as error:  # noqa: BLE001  # it goes to the callers
             batch.fail(self._failure(batch, error))
@@ -205,7 +205,7 @@ class Pipeline:
             return self._refused(batch, request, refusal)
         if len(answers.outcomes) != len(batch.calls):
             # The member has received the request, whatever it has done with it.
-            count = f"{len(answers.outcomes)} answers to {len(batch.calls)} calls"
+            count = f"{len(answers.outcomes)} results for {len(batch.calls)} calls"
             batch.missed(count, maybe=True)
             return False
         batch.answer(answers.outcomes)

@@ -186,7 +186,7 @@ class RequestSender:
                 finally:
                     self._asking.pop(scope, None)
         except TimeoutError:
-            return NoAnswer(f"{name} did not answer", maybe=sent)
+            return NoAnswer(f"{name} did not respond", maybe=sent)
 
     def _ref(self, name: str) -> ActorRef[Any]:
         local = self._local.get(name)
@@ -206,7 +206,7 @@ class RequestSender:
             return NoAnswer(str(error), maybe=False)
         asked = request()
         if asked is None:
-            return NoAnswer("nobody waits any more", maybe=False)
+            return NoAnswer("no caller is waiting any more", maybe=False)
         try:
             answers = await ref.ask(asked, timeout=limit_s)
         except asyncio.CancelledError:
@@ -214,7 +214,7 @@ class RequestSender:
                 ref.tell(Withdraw(asked.number))
             raise
         except AskTimeout:
-            return NoAnswer(f"{name} did not answer", maybe=True)
+            return NoAnswer(f"{name} did not respond", maybe=True)
         except (ActorNotFound, MailboxFull) as error:
             return NoAnswer(str(error), maybe=False)
         except MemberStopped as error:
@@ -222,10 +222,10 @@ class RequestSender:
         except (ActorStopped, NodeUnreachable) as error:
             return NoAnswer(str(error), maybe=True)
         if not isinstance(answers, Answers):
-            return NoAnswer(f"{name} answered {answers!r:.80}", maybe=True)
+            return NoAnswer(f"{name} sent an invalid response: {answers!r:.80}", maybe=True)
         if self._is_foreign(answers.group_id):
             return NoAnswer(
-                f"{name} is of another group than those that answered before", maybe=True
+                f"{name} is in a different group from the members that responded before", maybe=True
             )
         return answers
 

@@ -21,7 +21,7 @@ def checked_members(members: Any) -> dict[str, str]:
     if isinstance(members, Mapping) and members:
         return {name: absolute_url(url) for name, url in members.items()}
     raise ConfigError(
-        f"members={members!r:.80}: it takes addresses by name, one at least, such as"
+        f"members={members!r:.80}: expected at least one name with its address, such as"
         ' {"a": "tcp://127.0.0.1:7501"}'
     )
 

@@ -46,17 +46,17 @@ NOT_HANDED_OVER: Final = "not-handed-over"  # the target did not take over: ask 
 
 # Advice to users for a change that was refused.
 ADVICE: Final = {
-    NO_LEADER: "as far as this member knows, nobody leads; one that is to join knows of nobody",
-    CHANGE_PENDING: "another change is under way; ask again when it is over",
-    NOT_READY: "the leader is a new one; ask again",
-    DUPLICATE_MEMBER: "it takes part in that way already, or has that address",
-    NOT_A_MEMBER: "nobody of that name takes part in the way that this needs",
-    LAST_VOTER: "nobody would be left to decide",
+    NO_LEADER: "this member knows no leader; a joining member knows none until it is added",
+    CHANGE_PENDING: "another change is in progress; retry when it has finished",
+    NOT_READY: "the leader has only just been elected; retry",
+    DUPLICATE_MEMBER: "that member already has this role or this address",
+    NOT_A_MEMBER: "no member of that name has the role that this change needs",
+    LAST_VOTER: "the group would have no voter left",
     NOT_CAUGHT_UP: (
-        "it stays a learner; see that it runs, and that it was started with join=True and an empty"
-        " folder, then add it again"
+        "the member remains a learner; check that it is running and was started with join=True and"
+        " an empty data directory, then add it again"
     ),
-    NOT_HANDED_OVER: "the other member did not take over; ask again",
+    NOT_HANDED_OVER: "the other member did not take over; retry",
 }
 
 # The reasons of `RefusedMessage`. The sender can correct none of them.

@@ -30,7 +30,7 @@ _COUNTS = (
 @dataclass(frozen=True, kw_only=True)
 class CoreSettings:
     """The settings of the Raft core. Times are in ticks, sizes in bytes. Raises `ConfigError` for
-    bad values.
+    invalid values.
     """
 
     election_ticks: int = 10  # without a leader before an election; at random up to twice that
@@ -57,15 +57,15 @@ class CoreSettings:
     def __post_init__(self) -> None:
         for name in _COUNTS:
             if getattr(self, name) < 1:
-                raise ConfigError(f"{name}={getattr(self, name)!r}: at least 1")
+                raise ConfigError(f"{name}={getattr(self, name)!r}: must be at least 1")
         if self.heartbeat_ticks >= self.election_ticks:
             raise ConfigError(
-                f"heartbeat_ticks={self.heartbeat_ticks}: below election_ticks,"
+                f"heartbeat_ticks={self.heartbeat_ticks}: must be less than election_ticks,"
                 f" which is {self.election_ticks}"
             )
         if not 0 <= self.lease_drift < 1:
-            raise ConfigError(f"lease_drift={self.lease_drift}: from 0 to below 1")
+            raise ConfigError(f"lease_drift={self.lease_drift}: must be at least 0 and less than 1")
         if self.trailing_entries < 0:
-            raise ConfigError(f"trailing_entries={self.trailing_entries}: at least 0")
+            raise ConfigError(f"trailing_entries={self.trailing_entries}: must be at least 0")
         if self.lease_reads and not self.check_quorum:
-            raise ConfigError("lease_reads=True: not without check_quorum, which makes the lease")
+            raise ConfigError("lease_reads=True requires check_quorum=True, on which leases rely")

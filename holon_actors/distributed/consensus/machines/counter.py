@@ -13,7 +13,7 @@ __all__ = ["Add", "Counter"]
 
 @message(name="holon.counter.Add")
 class Add:
-    """Add `amount` (int, may be negative) to the counter. The answer is the new total."""
+    """Add `amount` (int, may be negative) to the counter. The result is the new total."""
 
     amount: int = 1
 

@@ -12,7 +12,7 @@ __all__ = ["InvalidCommand", "StateMismatch"]
 class InvalidCommand(HolonError, ValueError):
     """A command or query is invalid. Correct it; nothing has changed.
 
-    `command` is the name of its class, `reason` says what is wrong.
+    `command` is the name of its class, and `reason` describes the problem.
     """
 
     def __init__(self, command: str, reason: str) -> None:
@@ -23,7 +23,7 @@ class InvalidCommand(HolonError, ValueError):
 
 @wire_named("holon_actors.distributed.consensus.machines.errors.StateMismatch")
 class StateMismatch(HolonError, ValueError):
-    """A snapshot belongs to another state machine. Use the machine that has made it."""
+    """A snapshot belongs to another state machine. Use the machine that created it."""
 
     def __init__(self, machine: str, reason: str) -> None:
         super().__init__(f"not a snapshot of {machine}: {reason}")

@@ -45,7 +45,7 @@ def check_members(node: str, members: Mapping[str, str]) -> dict[str, str]:
     """
     members = checked_members(members)
     if node not in members:
-        raise ConfigError(f"members= has no {node!r}: it takes the name and address of all members")
+        raise ConfigError(f"members= has no {node!r}: list the names and addresses of all members")
     seen: dict[str, str] = {}
     for name, url in members.items():
         check_name(name)
@@ -63,7 +63,7 @@ def check_address(member_state: MemberState, url: str) -> None:
     if len(addresses) > 1 and elsewhere(endpoint_text(known), reachable(endpoint_text(url))):
         raise ConfigError(
             f"the Raft group {member_state.group} knows {member_state.node} at {known}, not at"
-            f" {url}: a member keeps its address; to move it, replace it with another one"
+            f" {url}: a member cannot change its address; replace it with a new member instead"
         )
 
 
@@ -95,7 +95,7 @@ async def take_state(
     if log.recovered is None and log.state.snapshot is not None:
         # The log has grown since the store was opened, and is read only when a store is opened.
         raise ConfigError(
-            f"this host has had the member {node} of {group} before: close it, and enter a new host"
+            f"this host has already run the member {node} of {group}: close it and open a new host"
         )
     recovered = log.recovered
     if recovered is None or _begins_otherwise(log, recovered, first):
@@ -128,7 +128,7 @@ def check_folder(store: LogStore, group: str, node: str) -> None:
     """Check that a folder used by a single member belongs to its group. Raises `GroupMismatch`."""
     if store.groups and group not in store.groups:
         others = ", ".join(store.groups)
-        raise GroupMismatch(group, node, f"its folder is of another group: {others}")
+        raise GroupMismatch(group, node, f"its data directory belongs to another group: {others}")
 
 
 def _begins_otherwise(log: GroupLog, recovered: Recovered, first: Configuration) -> bool:

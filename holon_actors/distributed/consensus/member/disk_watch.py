@@ -49,7 +49,7 @@ class DiskWatch:
                 waited_s = core.disk_waited * member_state.settings.tick_s
                 self._log.warning("its disk has stored nothing for %.1f s", waited_s)
             else:
-                self._log.warning("its disk stores records again")
+                self._log.warning("its disk is storing records again")
         if core.disk_hangs and not member_state.leads:
             self._refuse_waiting()
 

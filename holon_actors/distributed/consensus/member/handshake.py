@@ -215,8 +215,8 @@ class Handshake:
         if (answer.has_log, answer.origin) != (self._has_log, member_state.applier.origin):
             return  # the reply is to an old handshake, which is repeated
         if answer.objection == LOST_LOG and self._is_sure(name, answer.leads):
-            raise log_lost(member_state, f"{name} knows that it had one in another folder")
-        self._refusals.add(name, f"it does not accept this member: {answer.objection!s:.40}")
+            raise log_lost(member_state, f"{name} recorded that it had a log in another directory")
+        self._refusals.add(name, f"the sender rejects this member: {answer.objection!s:.40}")
 
     def _is_sure(self, name: str, term: Any) -> bool:
         """True if member `name`, which knows this member by another folder id and leads in `term`
@@ -251,7 +251,9 @@ class Handshake:
         """
         member_state, own = self._member_state, self._member_state.applier.origin
         if own and origin and origin != own:
-            self._refusals.add(name, "it has another log: the group was begun twice")
+            self._refusals.add(
+                name, "the sender has a different log: the group was bootstrapped twice"
+            )
             if name in member_state.configuration.members:
                 self._other_logs[name] = None
             if reached(member_state.configuration, self._other_logs):
@@ -259,7 +261,9 @@ class Handshake:
             return OTHER_LOG
         self._other_logs.pop(name, None)
         if self._has_lost(name, folder_id, has_log):
-            self._refusals.add(name, "it has lost its log, and has begun with an empty folder")
+            self._refusals.add(
+                name, "the sender has lost its log and restarted with an empty data directory"
+            )
             return LOST_LOG
         return ""
 
@@ -304,6 +308,6 @@ _NUMBERS = range(2**63)
 _OLDEST = 1  # the protocol of members that have not told theirs
 _SENDERS_MAX = 1_000  # more than a group has members; the rest are unknown nodes, or made-up names
 _WITHOUT = (
-    "most members have begun anew with empty folders, and this one has not: if that was meant to"
-    " be, empty its folder, too"
+    "most members have restarted with empty data directories, but this one has not: if that was"
+    " intended, empty its directory too"
 )

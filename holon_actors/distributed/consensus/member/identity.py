@@ -79,7 +79,7 @@ class GroupIdentity:
     def reject(self, group_id: Any, sender: ActorRef[Any] | None) -> None:
         """Reject a message from another group, and send this member's group id back."""
         which = f"{group_id:016x}" if type(group_id) is int else f"{group_id!r:.40}"
-        self._refusals.add(str(sender), f"it is of another group: {which}")
+        self._refusals.add(str(sender), f"the sender belongs to another group: {which}")
         if sender is not None:
             self._tell(sender, asks=True)
 
@@ -91,10 +91,11 @@ class GroupIdentity:
         if other.asks is True:
             self._tell(sender, asks=False)
         reason = (
-            f"{other.node!s:.80} is of another group, with the members {other.members!s:.500}, and"
-            f" {member_state.node} of one with {_places(member_state.configuration)}: give all that"
-            " begin a group the same members=, and join=True to one that is added later, and an"
-            " empty folder to who has begun another group"
+            f"{other.node!s:.80} belongs to another group, with the members {other.members!s:.500},"
+            f" and {member_state.node} to one with {_places(member_state.configuration)}: give all"
+            " initial members the same members=, start members that are added later with"
+            " join=True, and empty the data directory of a member that has bootstrapped another"
+            " group"
         )
         is_member = (
             other.node in member_state.configuration.members

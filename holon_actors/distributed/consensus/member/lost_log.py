@@ -33,7 +33,7 @@ def log_lost(member_state: MemberState, reason: str) -> LogLost:
 def check_log(log: GroupLog, node: str) -> None:
     """Check that the folder was not marked as lost. Raises `LogLost`."""
     if log.established.get(node) == _GONE:
-        raise LogLost(log.name, node, "the others have told it so before")
+        raise LogLost(log.name, node, "the other members reported this in an earlier run")
 
 
 class LostLog:
@@ -60,7 +60,7 @@ class LostLog:
         self._last_at = now
         if now - self._since >= member_state.settings.election_s:
             last = member_state.core.status().last_index
-            reason = f"it had it up to entry {heartbeat.commit}, and has it up to {last} now"
+            reason = f"the log had reached entry {heartbeat.commit}, but now ends at entry {last}"
             raise log_lost(member_state, reason)
 
 

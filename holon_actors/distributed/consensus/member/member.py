@@ -106,7 +106,9 @@ class RaftMember(Actor):
     def started(self) -> None:
         system, member_state = self.system, self._member_state
         if member_state.begun:
-            self._fail(RuntimeError("it was restarted, and has to be recovered from its disk"))
+            self._fail(
+                RuntimeError("its actor was restarted; the member must recover from its disk")
+            )
             return
         member_state.begun = self._running = True
         blobs = Blobs()
@@ -139,7 +141,7 @@ class RaftMember(Actor):
             member_state.configuration.members
             and member_state.node not in member_state.configuration.members
         ):
-            self.log.warning("it takes no part in the group: it was removed")
+            self.log.warning("this member was removed from the group and no longer participates")
 
     def stopped(self) -> None:
         member_state = self._member_state
@@ -177,7 +179,9 @@ class RaftMember(Actor):
             member_state.failure = error
             expected = isinstance(error, HolonError)  # other errors need their traceback
             self.log.error(
-                "the member stops: %s", member_state.stopped, exc_info=None if expected else error
+                "the member is stopping: %s",
+                member_state.stopped,
+                exc_info=None if expected else error,
             )
             member_state.feed.push(MemberFailed(member_state.stopped))
         self.stop()

@@ -170,7 +170,7 @@ class PeerTransport:
         joins = type(received) is VoteRequest and not self._member_state.configuration.members
         if joins and objection is None:
             # The sender may be left from another group, or a founder that has lost its log.
-            objection = "it wants a vote, which who is to join does not have yet"
+            objection = "the sender requests a vote, but a joining member cannot vote yet"
             self._rejoin_check.ask(group_id, received.sender, sender)
         if objection is not None:
             self._refusals.add(received.sender, objection)

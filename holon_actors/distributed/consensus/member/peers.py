@@ -69,11 +69,11 @@ class Peers:
     def objection(self, name: str, sender: ActorRef[Any] | None) -> str | None:
         """Return the reason why a message cannot come from member `name`, or None if it can."""
         if sender is None:
-            return "it has no sender"
+            return "the message has no sender"
         if self._checked.get(name) is sender:
             return None
         if sender.path != self._path:
-            return f"it comes from {sender.path}"
+            return f"the message comes from {sender.path}"
         known = self._proved.get(name) or self._refs.get(name)
         if known is not None:
             if elsewhere(known.address.endpoint, sender.address.endpoint):

@@ -91,6 +91,6 @@ class RejoinCheck:
 
 
 _REASON = (
-    "knows that it had one in another folder, and nobody leads who could know better (if it was"
-    " removed since, start it again when somebody does)"
+    "recorded that it had a log in another directory, and there is no leader to confirm that (if"
+    " the member has been removed since, restart it once there is a leader)"
 )

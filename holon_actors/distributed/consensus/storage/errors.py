@@ -13,8 +13,8 @@ __all__ = ["FolderMismatch", "LogCorrupted", "NewerFormat", "SnapshotCorrupted",
 
 @wire_named("holon_actors.distributed.consensus.storage.errors.LogCorrupted")
 class LogCorrupted(RaftError, ValueError):
-    """Durable data has changed or is missing. The folder was not modified. Restore the file, or
-    remove this member from the group and add a new member with another name and an empty folder.
+    """Durable data has changed or is missing. The data directory was not modified. Restore the
+    file, or remove this member from the group and add one with a new name and an empty directory.
     """
 
     def __init__(self, file: str, offset: int, reason: str) -> None:
@@ -38,10 +38,10 @@ class SnapshotCorrupted(RaftError, ValueError):
 
 @wire_named("holon_actors.distributed.consensus.storage.errors.StoreBroken")
 class StoreBroken(RaftError, OSError):
-    """A write or sync has failed, so it is not known what is durable. Stop the member.
+    """A write or sync has failed, so it is unknown what is durable. Stop the member.
 
     `errno` is the number of the first error, `ENOSPC` if the disk is full. Once the disk works
-    again or has room, open the folder again to recover what is durable.
+    again or has free space, reopen the data directory to recover what is durable.
     """
 
     def __init__(self, reason: str, number: int = errno.EIO) -> None:
@@ -53,4 +53,4 @@ class StoreBroken(RaftError, OSError):
         return (type(self), (self.reason, self.errno), self.__dict__)
 
     def __str__(self) -> str:
-        return f"the log can not be written any more: {self.reason}"
+        return f"the log can no longer be written: {self.reason}"

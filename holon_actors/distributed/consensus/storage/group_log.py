@@ -114,7 +114,7 @@ class GroupLog:
         already. Raises `StoreBroken`.
         """
         self._journal.check()
-        assert self._fits(record), f"{record.entries[0].index} follows on {self.state.last_index}"
+        assert self._fits(record), f"{record.entries[0].index} follows {self.state.last_index}"
         if record.snapshot is not None:
             assert self.snapshots.holds(record.snapshot), f"{record.snapshot} is not durable"
         self.recovered = None

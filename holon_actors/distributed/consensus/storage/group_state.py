@@ -158,7 +158,7 @@ class GroupState:
         span = self.spans[-1] if self.spans else None
         before = self.compacted_index if span is None else span.last
         if first != before + 1:
-            raise ValueError(f"entry {first} follows on {before} in group {self.name!r}")
+            raise ValueError(f"entry {first} follows entry {before} in group {self.name!r}")
         if span is not None and span.segment == segment:
             span.last = last
             span.size += size

@@ -78,13 +78,13 @@ class RecordReader:
         if preamble is not None and preamble[1] == self._segment:
             return True
         cut = len(self._data) < HEADER or self._data[HEADER - 1] == 0
-        self.damage = Damage(0, cut, "it does not begin as a segment")
+        self.damage = Damage(0, cut, "the file has no valid segment header")
         return False
 
     def _misplaced(self, number: int) -> None:
         # The segment before may have lost its end in a crash that left this one whole.
         lost = self.offset == HEADER and number > self.number
-        reason = f"record {number} in the place of {self.number}"
+        reason = f"found record {number}, expected {self.number}"
         self.damage = Damage(self.offset, lost, reason)
 
     def _end(self) -> None:

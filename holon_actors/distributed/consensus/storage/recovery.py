@@ -145,7 +145,7 @@ class Reading:
                     group.take_runs(records, segment)
                 before = group
         except NONSENSE as error:
-            reason = f"record {records.number - 1}, which ends there, makes no sense: {error}"
+            reason = f"record {records.number - 1}, which ends there, is invalid: {error}"
             raise LogCorrupted(segment_name(segment), records.offset, reason) from error
 
     def _judge(self, segment: int, data: bytes, damage: Damage) -> None:

@@ -120,13 +120,13 @@ class Replay:
             state = self.groups[number].state
             state.group_id, state.folder_id, state.established = identity
         elif kind != RecordKind.MARK:
-            raise ValueError(f"there is no kind {kind}")
+            raise ValueError(f"unknown record kind {kind}")
         return None
 
     def _group(self, body: RecordPayload) -> FoundGroup:
         group = self.groups.get(body.group)
         if group is None:
-            raise ValueError(f"a record of group {body.group}, which has not been named")
+            raise ValueError(f"the record refers to an undeclared group, {body.group}")
         return group
 
     def _open(self, opening: Opening) -> None:

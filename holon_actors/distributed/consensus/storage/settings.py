@@ -18,6 +18,6 @@ class StoreSettings:
 
     def __post_init__(self) -> None:
         if self.segment_bytes < 1:
-            raise ConfigError(f"segment_bytes={self.segment_bytes!r}: at least 1")
+            raise ConfigError(f"segment_bytes={self.segment_bytes!r}: must be at least 1")
         if self.fill_bytes < 0:
-            raise ConfigError(f"fill_bytes={self.fill_bytes!r}: at least 0")
+            raise ConfigError(f"fill_bytes={self.fill_bytes!r}: must be at least 0")

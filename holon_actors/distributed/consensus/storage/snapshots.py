@@ -142,7 +142,7 @@ class Snapshots:
         """
         file = self._partial_of(meta)
         if file is None:
-            raise SnapshotCorrupted(self.name(meta), "nothing of it has been received")
+            raise SnapshotCorrupted(self.name(meta), "no data has been received")
         if (file.size, file.checksum.value) != (meta.size, meta.checksum):
             self.discard()
             raise SnapshotCorrupted(self.name(meta), "it does not match its size and checksum")
@@ -242,7 +242,7 @@ class SnapshotWriter:
         and ValueError if it is empty.
         """
         if not self._file.size:
-            raise ValueError("a snapshot without a byte")
+            raise ValueError("the snapshot is empty")
         file = self._file
         meta = SnapshotMeta(self._index, self._term, configuration, file.size, file.checksum.value)
         await self._snapshots._keep(file, meta)

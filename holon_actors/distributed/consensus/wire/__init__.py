@@ -1,1 +1,1 @@
-"""The messages between members, and the requests of clients, as values that can be sent."""
+"""The messages between members, and the requests of clients, as serializable values."""

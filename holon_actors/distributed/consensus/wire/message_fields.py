@@ -46,7 +46,7 @@ def writer_of(field: dataclasses.Field[Any]) -> FieldCodec | None:
 
 def _int(value: Any, blobs: Blobs) -> int:
     if type(value) is not int or value not in _INT64:
-        raise ValueError(f"{value!r:.40} is no number")
+        raise ValueError(f"{value!r:.40} is not a valid integer")
     return value
 
 
@@ -58,7 +58,7 @@ def _bool(value: Any, blobs: Blobs) -> bool:
 
 def _text(value: Any, blobs: Blobs) -> str:
     if type(value) is not str or len(value) > _TEXT_CHARS:
-        raise ValueError(f"{value!r:.40} is no text")
+        raise ValueError(f"{value!r:.40} is not a string")
     return value
 
 
@@ -69,7 +69,7 @@ def can_be_name(value: Any) -> bool:
 
 def _name(value: Any, blobs: Blobs) -> str:
     if type(value) is not str or not can_be_name(value):
-        raise ValueError(f"{value!r:.40} is no name of a member")
+        raise ValueError(f"{value!r:.40} is not a valid member name")
     return value
 
 
@@ -79,13 +79,13 @@ def _index_or_none(value: Any, blobs: Blobs) -> int | None:
 
 def _data(value: Any, blobs: Blobs) -> bytes:
     if type(value) is not bytes:
-        raise ValueError(f"{value!r:.40} is no data")
+        raise ValueError(f"{value!r:.40} is not bytes")
     return value
 
 
 def _chunk(value: Any, blobs: Blobs) -> memoryview:
     if type(value) is not memoryview:
-        raise ValueError(f"{value!r:.40} is no part of a snapshot")
+        raise ValueError(f"{value!r:.40} is not a snapshot chunk")
     return value
 
 
@@ -136,7 +136,7 @@ def _tuples(*kinds: FieldCodec) -> Callable[[Any, Blobs], tuple[Any, ...]]:
 
     def read(value: Any, blobs: Blobs) -> tuple[Any, ...]:
         if type(value) is not list or len(value) % width:
-            raise ValueError(f"{value!r:.40} is no list of {width}s")
+            raise ValueError(f"{value!r:.40} is not a list of groups of {width} values")
         columns = [[kind(item, blobs) for item in value[i::width]] for i, kind in enumerate(kinds)]
         return tuple(zip(*columns, strict=True))
 

@@ -39,7 +39,7 @@ class MalformedEntries(RaftError, ValueError):
     """Bytes that are not entries. Drop the message or record, and distrust the sender."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"these bytes are no entries: {reason}")
+        super().__init__(f"malformed log entries: {reason}")
         self.reason = reason
 
 
@@ -76,7 +76,7 @@ def unpack_joined(blobs: bytes) -> list[Entry]:
     entries: list[Entry] = []
     for blob in _merged(values):
         if entries and blob[:1] != [entries[-1][0] + 1]:
-            raise MalformedEntries(f"{blob[:1]} behind {entries[-1][0]}")
+            raise MalformedEntries(f"index {blob[:1]} does not follow {entries[-1][0]}")
         entries += _unpacked(blob)
     return entries
 
@@ -87,7 +87,7 @@ def _values(blob: bytes | memoryview) -> list[Any]:
     except (ValueError, msgpack.UnpackException) as error:
         raise MalformedEntries(str(error) or type(error).__name__) from error
     if type(values) is not list:
-        raise MalformedEntries("not an index and runs")
+        raise MalformedEntries("expected an index followed by runs of entries")
     return values
 
 
@@ -110,7 +110,7 @@ def _unpacked(values: list[Any]) -> list[Entry]:
     if not values:
         return entries
     if type(values) is not list or len(values) == 1 or len(values) % _RUN != 1:
-        raise MalformedEntries("not an index and runs")
+        raise MalformedEntries("expected an index followed by runs of entries")
     index, term_before = values[0], 0
     _check_number(index, "index", 1)
     for at in range(1, len(values), _RUN):
@@ -128,11 +128,11 @@ def _unpacked(values: list[Any]) -> list[Entry]:
 
 def _check_number(value: object, name: str, least: int) -> None:
     if type(value) is not int or not least <= value <= _LARGEST:
-        raise MalformedEntries(f"{name} {value!r} is no number from {least} on")
+        raise MalformedEntries(f"{name} {value!r} is not an integer of at least {least}")
 
 
 def _check_run(kind: object, data: object) -> None:
     if type(kind) is not int or kind not in _KINDS:
-        raise MalformedEntries(f"there is no kind {kind!r}")
+        raise MalformedEntries(f"unknown entry kind {kind!r}")
     if type(data) is not list or not data or [*map(type, data)].count(bytes) != len(data):
-        raise MalformedEntries("data that is not a list of bytes")
+        raise MalformedEntries("the data is not a list of bytes")

@@ -75,7 +75,7 @@ class MalformedMessage(HolonError, ValueError):
     """A message that no member of this version would have sent. Drop it."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(f"no message of a member: {reason}")
+        super().__init__(f"malformed Raft message: {reason}")
         self.reason = reason
 
 
@@ -248,12 +248,12 @@ class PeerCodec:
         """Return the message of the core in unpacked fields. Raises `MalformedMessage`."""
         group_id, kind = fields[0], fields[1]
         if type(group_id) is not int or group_id not in _GROUP_IDS:
-            raise MalformedMessage(f"group {group_id!r:.40}")
+            raise MalformedMessage(f"invalid group ID {group_id!r:.40}")
         if type(kind) is not int or not 0 <= kind < len(self._decoders):
-            raise MalformedMessage(f"kind {kind!r:.40}")
+            raise MalformedMessage(f"unknown kind {kind!r:.40}")
         cls, readers, required = self._decoders[kind]
         if len(fields) < _HEAD + required:
-            raise MalformedMessage(f"{cls.__name__} without some of its fields")
+            raise MalformedMessage(f"{cls.__name__} lacks required fields")
         try:
             # A newer sender may have more fields, and an older one fewer.
             values = [read(field, blobs) for read, field in zip(readers, fields[_HEAD:])]  # noqa: B905
@@ -271,7 +271,7 @@ def unpack(received: Packed) -> list[Any]:
     except (ValueError, TypeError, msgpack.UnpackException) as error:
         raise MalformedMessage(str(error) or type(error).__name__) from error
     if type(fields) is not list or len(fields) < _HEAD:
-        raise MalformedMessage("neither group nor kind")
+        raise MalformedMessage("the group ID or the kind is missing")
     if type(received) is SnapshotPart:
         fields.insert(_DATA_AT, received.data)
     return fields

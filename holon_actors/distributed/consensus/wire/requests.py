@@ -167,7 +167,7 @@ def whole_refusal(answers: Answers) -> Refusal | None:
     return None
 
 
-UNKNOWN_REQUEST: Final = "no request that a member answers"
+UNKNOWN_REQUEST: Final = "unknown type of request"
 _NUMBERS = range(2**63)
 _WAIT_MAX_S = 3_600.0
 
@@ -239,7 +239,7 @@ def _objection_to_names(names: Any) -> str | None:
 def _first_wrong(check: Callable[[str], str], texts: Iterable[Any]) -> str | None:
     for text in texts:
         if type(text) is not str:
-            return f"text expected, not {text!r:.80}"
+            return f"a string expected, not {text!r:.80}"
         try:
             check(text)
         except InvalidAddress as error:

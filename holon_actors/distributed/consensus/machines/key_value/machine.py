@@ -61,7 +61,7 @@ class KeyValue(StateMachine):
         Raises `ConfigError`.
         """
         if history_max < 1 or history_bytes_max < 1:
-            raise ConfigError("history_max and history_bytes_max: at least 1")
+            raise ConfigError("history_max and history_bytes_max must be at least 1")
         self._limits = (history_max, history_bytes_max)
         self._state = KeyValueState(history_max, history_bytes_max)
 
@@ -80,7 +80,7 @@ class KeyValue(StateMachine):
         return handler(self._state, command)
 
     def query(self, request: Any) -> Any:
-        """Answer a query from `queries.py`. Raises `InvalidCommand`."""
+        """Run a query from `queries.py`. Raises `InvalidCommand`."""
         return answer(self._state, request)
 
     def deadline(self) -> float | None:
@@ -88,7 +88,7 @@ class KeyValue(StateMachine):
         return self._state.leases.deadline()
 
     def advance(self, now: float) -> None:
-        """Set the time to that of the log, and end the expired leases."""
+        """Set the time to that of the log, and revoke the expired leases."""
         for lease in self._state.leases.advance(now):
             self._state.clear_up_after(lease, "expire")
 

@@ -61,14 +61,14 @@ class KeyValueStore:
         self._timeout = timeout
 
     async def propose(self, command: Any) -> Any:
-        """Send a command from `commands.py` and return its answer."""
+        """Send a command from `commands.py` and return its result."""
         try:
             return await self._group.propose(command, timeout=self._timeout)
         except CommandFailed as failed:
             raise _own(failed) from None
 
     async def read(self, request: Any) -> Any:
-        """Send a query from `queries.py` and return its answer."""
+        """Send a query from `queries.py` and return its result."""
         try:
             return await self._group.read(request, timeout=self._timeout)
         except QueryFailed as failed:
@@ -77,8 +77,8 @@ class KeyValueStore:
     # --- keys ---
 
     async def put(self, key: str, value: Any, *, lease: HeldLease | int = 0) -> int:
-        """Set a key, and return the store's revision after it. With a lease the key is deleted when
-        the lease ends.
+        """Set a key, and return the store's new revision. With a lease, the key is deleted when the
+        lease expires or is revoked.
         """
         revision: int = await self.propose(Put(key, value, int(lease)))
         return revision
@@ -99,7 +99,7 @@ class KeyValueStore:
         return found
 
     async def delete_prefix(self, prefix: str) -> int:
-        """Delete all keys that begin with `prefix`. Returns the number of deleted keys."""
+        """Delete all keys that start with `prefix`. Returns the number of deleted keys."""
         found: int = await self.propose(DeletePrefix(prefix))
         return found
 
@@ -117,7 +117,7 @@ class KeyValueStore:
         self, key: str, revision: int, value: Any, *, lease: HeldLease | int = 0
     ) -> bool:
         """Set a key if it was last changed at `revision` (0: the key is missing). Returns True if
-        so.
+        the condition held.
         """
         outcome = await self.transaction(
             [CompareRevision(key, revision)], [Put(key, value, int(lease))]
@@ -136,12 +136,12 @@ class KeyValueStore:
         return outcome
 
     async def page(self, prefix: str = "", *, after: str = "", limit: int = 1_000) -> Page:
-        """Return up to `limit` keys that begin with `prefix` and come after `after`, in order."""
+        """Return up to `limit` keys that start with `prefix` and come after `after`, in order."""
         page: Page = await self.read(Range(prefix, after, limit))
         return page
 
     async def items(self, prefix: str = "") -> AsyncIterator[Item]:
-        """Iterate over all keys that begin with `prefix`, in order. Keys are read in pages, and
+        """Iterate over all keys that start with `prefix`, in order. Keys are read in pages, and
         each page shows the store at the time of its own read.
         """
         after, more = "", True
@@ -163,8 +163,8 @@ class KeyValueStore:
 
     def lease(self, ttl: float) -> HeldLease:
         """Return a lease for a block: `async with kv.lease(ttl=5.0) as lease:`. The lease is kept
-        alive during the block and ends with it. If the process dies, the lease expires after `ttl`
-        seconds.
+        alive during the block and revoked when the block exits. If the process dies, the lease
+        expires after `ttl` seconds.
         """
         return HeldLease(self, ttl)
 
@@ -175,13 +175,13 @@ class KeyValueStore:
 
         If the process dies, the lock is released after `ttl` seconds. Raises `LockBusy` if the lock
         is not free within `timeout` seconds (None: no limit), and `LockLost` at the end of the
-        block if the lease ended before.
+        block if the lease was lost meanwhile.
         """
         return HeldLock(self, name, ttl, timeout)
 
     def watch(self, prefix: str = "", *, after: int | None = None) -> AsyncIterator[Event]:
-        """Watch the keys that begin with `prefix`: `async for event in kv.watch("prefix"):`. The
-        changes come in order and without gaps, beginning after the revision `after`, or by default
+        """Watch the keys that start with `prefix`: `async for event in kv.watch("prefix"):`. The
+        changes come in order and without gaps, starting after the revision `after`, or by default
         when the loop starts.
 
         Raises `Compacted` if changes were deleted from the history before they were read. After any
