@@ -25,7 +25,6 @@ from holon_actors.distributed.packed import Packed
 from tests.distributed.foreign_cluster import LOOPBACK
 from tests.distributed.processes import Started
 from tests.mesh.processes import REPOSITORY
-from tests.support.soak import SOAK
 
 __all__ = ["CLUSTERS", "Own"]
 
@@ -103,8 +102,6 @@ class Foreign:
 
     def __init__(self, kind: str) -> None:
         package = {"dask": "distributed", "ray": "ray"}[kind]
-        if not SOAK:
-            pytest.skip("takes long to start: see HOLON_SOAK")
         if find_spec(package) is None:
             if os.environ.get("HOLON_REQUIRE_SERVICES") == "1":
                 pytest.fail(f"{package} is not installed")

@@ -26,7 +26,11 @@ def run_dask() -> None:
     from distributed import LocalCluster
 
     with LocalCluster(
-        n_workers=2, threads_per_worker=1, host="127.0.0.1", dashboard_address=None
+        n_workers=2,
+        threads_per_worker=1,
+        host="127.0.0.1",
+        dashboard_address=None,
+        scheduler_kwargs={"dashboard_address": "127.0.0.1:0"},  # or its HTTP server takes port 8787
     ) as cluster:
         announce(cluster.scheduler_address.removeprefix("tcp://"))
 

@@ -1,7 +1,6 @@
 """The same promises for all kinds of workers: Holon's, and those of clusters that users have.
 
-Dask and Ray take long to start. They are tried with `HOLON_SOAK` set, as continuous integration
-does, if they are installed.
+Dask and Ray are tried if they are installed.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ async def coordinator(cluster: Any, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
 
 
 async def begun(path: Path) -> None:
-    await until(path.with_suffix(".begun").exists)
+    await until(path.with_suffix(".begun").exists, 60.0)
 
 
 async def test_a_submitted_job_has_a_result(coordinator: Coordinator) -> None:

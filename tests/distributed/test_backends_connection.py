@@ -184,11 +184,11 @@ def test_a_flow_file_is_sent_along(tmp_path: Path) -> None:
     "other", [{"workers": ["tcp://127.0.0.1:1"]}, {"bind": "tcp://127.0.0.1:0"}]
 )
 def test_a_backend_excludes_workers(other: dict[str, Any]) -> None:
-    with pytest.raises(ConfigError, match="without workers="):
+    with pytest.raises(ConfigError, match=r"backend=.*workers="):
         Coordinator(backend="ray://auto", **other)
 
 
-@pytest.mark.parametrize("url", ["", "dask", "dask://", "tcp://127.0.0.1:8786"])
+@pytest.mark.parametrize("url", ["", "dask", "dask://", "tcp://127.0.0.1:1"])
 def test_an_address_of_no_cluster_is_refused(url: str) -> None:
     with pytest.raises(ConfigError, match="'ray://auto'"):
         Coordinator(backend=url)

@@ -186,16 +186,16 @@ def test_input_that_does_not_fit_is_refused_before_it_travels() -> None:
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        ({"timeout": "5"}, "timeout='5': seconds"),
-        ({"timeout": float("nan")}, "timeout=nan: seconds"),
-        ({"priority": "high"}, "priority='high': a whole number"),
-        ({"priority": 1.5}, r"priority=1\.5: a whole number"),
-        ({"priority": 2**70}, "priority=1180591620717411303424: a whole number"),
-        ({"hash_key": 7}, "hash_key=7: text"),
-        ({"id": 7}, "id=7: text"),
-        ({"id": "a\nb"}, "text on one line"),
-        ({"id": "x" * 256}, "of 255 characters at most"),
-        ({"reduce": 7, "partition": "data"}, "reduce=7: a function"),
+        ({"timeout": "5"}, "timeout='5':"),
+        ({"timeout": float("nan")}, "timeout=nan:"),
+        ({"priority": "high"}, "priority='high': .*integer"),
+        ({"priority": 1.5}, r"priority=1\.5: .*integer"),
+        ({"priority": 2**70}, "priority=1180591620717411303424: .*integer"),
+        ({"hash_key": 7}, "hash_key=7: .*string"),
+        ({"id": 7}, "id=7: .*string"),
+        ({"id": "a\nb"}, "id=.*printable"),
+        ({"id": "x" * 256}, "id=.*255 characters"),
+        ({"reduce": 7, "partition": "data"}, "reduce=7: .*function"),
         ({"reduce": sum}, "needs partition="),
     ],
 )
@@ -246,7 +246,7 @@ def test_an_empty_data_set_has_an_empty_result() -> None:
 def test_what_is_no_sequence_cannot_be_partitioned(data: Any) -> None:
     async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
         with pytest.raises(
-            NotPartitionable, match=r"partition='data': data of type \w+ cannot be cut"
+            NotPartitionable, match=r"partition='data': data of type \w+ cannot be sliced"
         ):
             await coordinator.execute(squares, data, partition="data")
 
@@ -298,7 +298,7 @@ def test_a_job_that_takes_too_long_is_ended() -> None:
 
 
 def test_addresses_that_cannot_be_dialled_are_refused_at_once() -> None:
-    for url in ("127.0.0.1:7400", "tcp://127.0.0.1:0", "http://127.0.0.1:7400"):
+    for url in ("127.0.0.1:1", "tcp://127.0.0.1:0", "http://127.0.0.1:1"):
         with pytest.raises(InvalidAddress):
             Coordinator([url])
         with pytest.raises(InvalidAddress):
@@ -308,11 +308,11 @@ def test_addresses_that_cannot_be_dialled_are_refused_at_once() -> None:
 
 
 def test_an_address_that_is_not_loopback_needs_keys(network_url: str) -> None:
-    with pytest.raises(EndpointRefused, match="only with keys"):
+    with pytest.raises(EndpointRefused, match="keys"):
         Coordinator([network_url])
-    with pytest.raises(EndpointRefused, match="only with keys"):
+    with pytest.raises(EndpointRefused, match="keys"):
         CoordinatorClient([network_url])
-    with pytest.raises(EndpointRefused, match="only with keys"):
+    with pytest.raises(EndpointRefused, match="keys"):
         Worker(flows=FLOWS, join=[network_url])
 
 

@@ -30,9 +30,9 @@ def total(data: list[int]) -> int:
 @pytest.fixture(scope="module")
 def coordinator() -> Iterator[Coordinator]:
     loop = Loop("worker")
-    worker = loop.call(Worker, bind="tcp://127.0.0.1:0", flows=[double, total])
+    worker = loop.call(Worker, bind="tcp://127.0.0.1:0", flows=[double, total], heartbeat=30.0)
     loop.run(worker.start())
-    with Coordinator([endpoint_url(str(worker.system.endpoint))]) as coordinator:
+    with Coordinator([endpoint_url(str(worker.system.endpoint))], heartbeat=30.0) as coordinator:
         yield coordinator
     loop.run(worker.stop())
     loop.close()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -18,6 +17,8 @@ from holon_actors.distributed import (
     Worker,
 )
 from tests.actors.remote.test_keys import Site
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 
 @flow
@@ -27,14 +28,6 @@ def double(x: int) -> int:
 
 def security(site: Site) -> Curve:
     return Curve(key=site.files.secret_path, authorized=site.known)
-
-
-def free_endpoints(count: int) -> list[str]:
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    endpoints = [f"tcp://127.0.0.1:{each.getsockname()[1]}" for each in sockets]
-    for each in sockets:
-        each.close()
-    return endpoints
 
 
 async def test_coordinators_workers_and_clients_know_each_other_by_their_keys(
@@ -47,7 +40,7 @@ async def test_coordinators_workers_and_clients_know_each_other_by_their_keys(
         coordinator.learn(site)
     for site in (worker, client, stranger):
         site.learn(coordinator)
-    members = free_endpoints(3)
+    members = [f"tcp://127.0.0.1:{port}" for port in free_ports(3)]
     async with AsyncExitStack() as stack:
         for number, bind in enumerate(members):
             consensus = Consensus(members=members, data_dir=tmp_path / f"{number}")
@@ -60,5 +53,6 @@ async def test_coordinators_workers_and_clients_know_each_other_by_their_keys(
         async with CoordinatorClient(members, security=security(client)) as known:
             assert await (await known.submit(double, 4)) == 8
         async with CoordinatorClient(members, security=security(stranger), name="stranger") as no:
-            with pytest.raises(CoordinatorUnreachable, match="not authorised"):
-                await no.wait_reachable(0.5)
+            await until(lambda: "not authori" in str(no._contact.unreachable), 30.0)
+            with pytest.raises(CoordinatorUnreachable, match="not authori"):
+                await no.wait_reachable(0.0)

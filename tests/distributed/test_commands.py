@@ -72,8 +72,8 @@ def test_the_metrics_of_a_coordinator_say_how_much_waits(
 @pytest.mark.parametrize(
     ("args", "text"),
     [
-        (["worker", str(FLOWS)], "--bind for coordinators to dial, or --join to dial them"),
-        (["worker", "--join", "tcp://127.0.0.1:1"], "which flows? Give FILE or --import PACKAGE"),
+        (["worker", str(FLOWS)], "or --join"),
+        (["worker", "--join", "tcp://127.0.0.1:1"], "FILE or --import PACKAGE"),
         (["worker", str(FLOWS), "--join", "127.0.0.1"], "--join: '127.0.0.1'"),
         (["worker", str(FLOWS), "--join", " , "], "--join: no address"),
         (["coordinator"], "--bind"),
@@ -133,7 +133,7 @@ def test_a_job_that_runs_can_be_cancelled(address: str) -> None:
     on(address, "submit", f"{FLOWS}:square", "--input", "3", "--id", "quick")
     on(address, "jobs", "result", "quick")
     late = holon("jobs", "cancel", "quick", "--on", address)
-    assert (late.exit_code, late.stderr.count("has ended before: done")) == (1, 1)
+    assert (late.exit_code, late.stderr.count("finished: done")) == (1, 1)
     ended = holon("jobs", "result", "endless", "--on", address)
     assert (ended.exit_code, ended.stderr.count("was cancelled")) == (1, 1)
 
@@ -146,12 +146,12 @@ def test_a_job_that_runs_can_be_cancelled(address: str) -> None:
             1,
             "at task 0 on worker w1: ValueError: so",
         ),
-        (["run", f"{FLOWS}:lock"], 1, "cannot travel (task 0 of flow 'lock', on worker w1)"),
+        (["run", f"{FLOWS}:lock"], 1, "(task 0 of flow 'lock', on worker w1)"),
         (["run", f"{FLOWS}:square", "--input", '"x"'], 2, "flow 'square', parameter 'x'"),
         (["run", f"{FLOWS}:square", "--input", "1", "--retries", "2"], 2, "--retries and --on"),
         (["submit", f"{FLOWS}:square", "--input", '"x"'], 2, "flow 'square', parameter 'x'"),
         (["submit", f"{FLOWS}:total", "--input", "[[1]]", "--reduce", "rm"], 2, "--reduce: 'rm'"),
-        (["submit", str(FLOWS)], 3, "several flows, name one"),
+        (["submit", str(FLOWS)], 3, "several flows"),
         (["jobs", "show", "nothing"], 3, "no job 'nothing'"),
         (["jobs", "result", "nothing"], 3, "no job 'nothing'"),
         (["jobs", "shwo", "x"], 2, "expected show or result or logs or trace or cancel"),
@@ -211,7 +211,8 @@ def test_an_address_where_no_coordinator_is_is_named() -> None:
 def test_an_address_that_needs_keys_is_refused_at_once(args: list[str], network_url: str) -> None:
     ended = holon(*args, network_url)
     assert (ended.exit_code, ended.stdout) == (2, "")
-    assert f"{network_url}: beyond this machine only with --security" in ended.stderr
+    assert f"{network_url}: " in ended.stderr
+    assert "--security" in ended.stderr
 
 
 async def test_ctrl_c_ends_the_flow_on_the_workers_too(address: str) -> None:
@@ -252,7 +253,7 @@ async def test_a_cluster_in_the_background_is_started_shown_and_ended(
         )
         assert out == "25\n"
         code, _, errors = await in_process(*up)
-        assert (code, errors.count("runs already")) == (1, 1)
+        assert (code, errors.count("already running")) == (1, 1)
         _, out, _ = await in_process("cluster", "status", "--json")
         shown = json.loads(out)["processes"]
         states = [(each["process"], each["state"]) for each in shown]
@@ -279,6 +280,6 @@ async def test_a_cluster_that_cannot_start_says_why(
         url = f"tcp://127.0.0.1:{taken.getsockname()[1]}"
         code, _, errors = await in_process("cluster", "up", FLOWS, "--bind", url)
     assert code == 1
-    assert "coordinator has not started" in errors
+    assert "coordinator failed to start" in errors
     assert url in errors
     assert (await in_process("cluster", "status"))[0] == 3

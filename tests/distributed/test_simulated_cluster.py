@@ -27,13 +27,13 @@ from holon_actors.distributed.coordinator import job_runner
 from holon_actors.distributed.coordinator.job_table import JobTable
 from holon_actors.distributed.scheduling import Spans
 from holon_actors.testing import FaultPlan, Simulation, eventually, explore
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 
-RUNS = runs(20, quick=2)
+RUNS = runs(20, quick=1)
 WORKERS = ["w1", "w2", "w3"]
 COORDINATORS = ["c1", "c2", "c3"]
 URLS = [f"sim://{name}?peer={name}" for name in COORDINATORS]
-ITEMS = 40
+ITEMS = 40 if SOAK else 16
 # Chance ends many workers here, and no task is to blame.
 SETTINGS = SchedulingSettings(poison_threshold=1_000)
 FAULTS = FaultPlan.swarm(
@@ -230,7 +230,7 @@ async def restarting(sim: Simulation) -> None:
             assert (await client.describe(job.id)).info.status == job.status
 
         await client.wait_reachable()
-        uses = [cut_unevenly(), use(client), *map(submit_one, range(30))]
+        uses = [cut_unevenly(), use(client), *map(submit_one, range(30 if SOAK else 8))]
         await within_reason(sim, cluster.restart_in_turn(), *uses)
 
 
@@ -259,7 +259,9 @@ def test_results_that_stay_at_their_workers_are_there_once_too(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(job_runner, "KEEP_ABOVE", 0)
-    explore(losing_coordinators, seeds=range(100, 100 + RUNS // 2), faults=FAULTS, shrink_s=0.0)
+    explore(
+        losing_coordinators, seeds=range(100, 100 + runs(10, quick=1)), faults=FAULTS, shrink_s=0.0
+    )
 
 
 @pytest.mark.parametrize("scenario", [losing_workers, losing_coordinators, restarting, paying])

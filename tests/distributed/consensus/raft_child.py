@@ -52,9 +52,9 @@ async def main() -> None:
     try:
         async with RaftGroup("a", {"a": "inproc://raft-child"}, Words(), folder) as group:
             for _ in range(int(commands)):
-                await group.propose("word" * 100, timeout=20)
-            words = await group.read(timeout=20)
-            await group.snapshot(timeout=20)
+                await group.propose("word" * 100, timeout=30)
+            words = await group.read(timeout=30)
+            await group.snapshot(timeout=30)
             said = f"{len(words)} {len(set(words))}"
     except MissingExtra as error:
         said = f"{error} | {'unchanged' if contents() == before else 'changed'}"

@@ -223,7 +223,7 @@ def test_no_request_whatsoever_harms_a_member() -> None:
         rq.ChangeMembers({"d": "nonsense"}, {}, [], [], []),
         rq.ChangeMembers({"": "sim://d"}, {}, [], [], []),
         rq.ChangeMembers({"no name": "sim://d"}, {}, [], [], []),
-        rq.ChangeMembers({"d": "tcp://10.0.0.4"}, {}, [], [], []),
+        rq.ChangeMembers({"d": "tcp://127.0.0.1"}, {}, [], [], []),
         rq.ChangeMembers({}, {"d": 1}, [], [], []),
         rq.ChangeMembers({}, {}, [1], [], []),
         rq.HandOver(7),
@@ -277,7 +277,12 @@ def test_members_that_begin_a_group_with_others_say_so_on_both_sides() -> None:
         await asyncio.gather(one.start(), other.start())
         for group in (one, other):
             await eventually(lambda group=group: group.status().stopped, within=30)
-            for word in ("GroupMismatch", "'c at sim://c'", "'d at sim://d'", "empty folder"):
+            for word in (
+                "GroupMismatch",
+                "'c at sim://c'",
+                "'d at sim://d'",
+                "empty the data directory",
+            ):
                 assert word in group.status().stopped
 
     for seed in range(runs(10, quick=1)):

@@ -174,7 +174,7 @@ def test_who_was_removed_can_go_on_if_it_is_said_where() -> None:
         await eventually(lambda: "c" not in group[2].members, within=30.0)
         await asyncio.gather(*(each.close() for each in group))
         disk, rng = sim.disk("c").reopen(), random.Random(1)
-        with pytest.raises(ConfigError, match="say where it will be"):
+        with pytest.raises(ConfigError, match="address="):
             await force_new_group("c", disk=disk, rng=rng)
         with pytest.raises(InvalidAddress):
             await force_new_group("c", disk=disk.reopen(), rng=rng, address="nowhere")
@@ -217,7 +217,7 @@ def test_a_folder_that_is_not_there_or_has_nothing_is_refused_and_stays_so(
     tmp_path: Path,
 ) -> None:
     for folder in (tmp_path / "nowhere", tmp_path):
-        with pytest.raises(ConfigError, match="no member has a log in"):
+        with pytest.raises(ConfigError, match="no Raft log in"):
             asyncio.run(force_new_group("a", folder))
     assert not list(tmp_path.iterdir())
     with pytest.raises(ConfigError, match="data_dir= is missing"):
@@ -232,7 +232,7 @@ async def test_another_member_another_group_and_one_that_runs_are_refused(tmp_pa
             await force_new_group("a", tmp_path / "a")
     with pytest.raises(FolderMismatch):
         await force_new_group("b", tmp_path / "a")
-    with pytest.raises(ConfigError, match="nothing of the group orders"):
+    with pytest.raises(ConfigError, match="of the group orders"):
         await force_new_group("a", tmp_path / "a", group="orders")
     (forced,) = await force_new_group("a", tmp_path / "a")
     assert forced == ForcedGroup(group="raft", last_index=forced.last_index, without=())

@@ -13,7 +13,7 @@ import pytest
 from holon_actors.distributed.consensus import RaftClient, RaftGroup, RaftSettings
 from holon_actors.testing import Simulation
 from tests.distributed.consensus.kit import SimGroup
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 
 SETTINGS = RaftSettings()
 ELECTION_S = 2 * SETTINGS.election_s  # the longest that is ever drawn
@@ -45,7 +45,7 @@ async def cost(sim: Simulation) -> float:
         return sim.time() - crashed_at
 
 
-@pytest.mark.parametrize("part", range(4))
+@pytest.mark.parametrize("part", range(4 if SOAK else 1))
 def test_a_lost_leader_costs_less_than_two_election_timeouts(part: int) -> None:
     costs = {
         seed: Simulation(seed=seed).run(cost) for seed in range(part * PART, (part + 1) * PART)

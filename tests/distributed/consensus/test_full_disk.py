@@ -18,6 +18,7 @@ from holon_actors.distributed.consensus.storage import StoreBroken
 from holon_actors.storage import DiskFull
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup
+from tests.support.soak import SOAK
 
 LONG_S = 1_000.0
 
@@ -62,7 +63,7 @@ def test_a_call_that_nobody_answers_in_time_names_the_full_disk() -> None:
         for name in group.members:
             fill(sim, name)
         async with group.client() as client:
-            error = await error_of_writing(client, 20.0)
+            error = await error_of_writing(client, 20.0 if SOAK else 5.0)
             assert "No space left on device" in str(error)
             assert isinstance(error.__cause__, MemberStopped)
 

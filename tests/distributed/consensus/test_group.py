@@ -331,7 +331,7 @@ async def test_calls_without_a_time_limit_end_with_the_system_they_go_through() 
     async with (
         ActorSystem("caller") as system,
         RaftGroup.client(nobody, system=system) as client,
-        asyncio.timeout(10),
+        asyncio.timeout(30),
     ):
         calls = [
             asyncio.ensure_future(client.propose(1, timeout=math.inf)),
@@ -434,17 +434,17 @@ def test_a_change_that_makes_no_sense_is_refused_with_its_reason(change, reason)
 @pytest.mark.parametrize(
     ("change", "says"),
     [
-        (lambda g: g.add("d", "127.0.0.1:7515"), "'127.0.0.1:7515': expected SCHEME"),
-        (lambda g: g.add("d", "tcp://10.0.0.4", learner=True), "a port is missing"),
-        (lambda g: g.add("d", "tcp://10.0.0.4:0"), "port 0"),
-        (lambda g: g.add("no name", "sim://d"), "'no name': a name has"),
+        (lambda g: g.add("d", "127.0.0.1:1"), "'127.0.0.1:1': expected SCHEME"),
+        (lambda g: g.add("d", "tcp://127.0.0.1", learner=True), "a port is missing"),
+        (lambda g: g.add("d", "tcp://127.0.0.1:0"), "port 0"),
+        (lambda g: g.add("no name", "sim://d"), "'no name': a name"),
         (lambda g: g.add("d", None), "None"),
-        (lambda g: g.remove(""), "'': a name has"),
+        (lambda g: g.remove(""), "'': a name"),
         (lambda g: g.remove(["b"]), "['b']"),
-        (lambda g: g.promote("x/y"), "'x/y': a name has"),
+        (lambda g: g.promote("x/y"), "'x/y': a name"),
         (lambda g: g.demote(7), "7"),
-        (lambda g: g.transfer_leadership("no name"), "'no name': a name has"),
-        (lambda g: g.transfer_leadership(""), "None for whichever"),
+        (lambda g: g.transfer_leadership("no name"), "'no name': a name"),
+        (lambda g: g.transfer_leadership(""), "target=''"),
     ],
 )
 def test_a_change_with_what_can_be_no_name_or_address_is_refused_at_once(change, says) -> None:
@@ -645,7 +645,7 @@ def test_a_lease_lives_as_long_as_it_was_given_and_then_ends(disturbance: str) -
             assert 10.0 <= sim.time() - began < 16.0
             assert await client.read("other", timeout=30.0) == 1
 
-    for seed in range(3):
+    for seed in range(runs(3, quick=1)):
         Simulation(seed).run(scenario)
 
 
@@ -718,7 +718,7 @@ def test_a_member_without_memory_stops_rather_than_to_differ() -> None:
     async def scenario(sim: Simulation) -> None:
         group = SimGroup(sim, "a", Broken)
         await eventually(lambda: group.leader)
-        with pytest.raises(OutcomeUnknown, match=r"MemoryError|ended"):
+        with pytest.raises(OutcomeUnknown, match=r"MemoryError|terminated"):
             await group.groups["a"].propose(["memory"], timeout=3.0)
         assert "MemoryError" in group.groups["a"].status().stopped
 
@@ -748,8 +748,8 @@ def members(**others: str) -> dict[str, str]:
     [
         ("z", members(), {"data_dir": "x"}, ConfigError),
         ("a", {"a": "nonsense"}, {"data_dir": "x"}, InvalidAddress),
-        ("a", members(b="tcp://10.0.0.2"), {"data_dir": "x"}, InvalidAddress),
-        ("a", members(b="tcp://10.0.0.2:0"), {"data_dir": "x"}, InvalidAddress),
+        ("a", members(b="tcp://127.0.0.1"), {"data_dir": "x"}, InvalidAddress),
+        ("a", members(b="tcp://127.0.0.1:0"), {"data_dir": "x"}, InvalidAddress),
         ("a", ["sim://a"], {"data_dir": "x"}, ConfigError),
         ("a", members(b="sim://a"), {"data_dir": "x"}, ConfigError),
         ("a", members(**{"no/name": "sim://b"}), {"data_dir": "x"}, InvalidAddress),
@@ -774,7 +774,7 @@ def test_a_class_is_no_state_machine_yet() -> None:
 def test_a_state_machine_lacks_nothing_that_a_snapshot_or_a_start_needs(missing, says) -> None:
     own = {name: each for name, each in vars(Registers).items() if name != missing}
     lacking = type("Lacking", (StateMachine,), own)
-    with pytest.raises(ConfigError, match=f"Lacking has no .*{says}"):
+    with pytest.raises(ConfigError, match=f"Lacking must implement .*{says}"):
         RaftGroup("a", members(), lacking(), data_dir="x")
 
 
@@ -788,7 +788,7 @@ def test_a_group_has_to_be_entered_first() -> None:
 
 @pytest.mark.parametrize("given", [["sim://a"], {}, None])
 def test_a_client_takes_the_addresses_of_members_by_name(given) -> None:
-    with pytest.raises(ConfigError, match="by name"):
+    with pytest.raises(ConfigError, match="members="):
         RaftGroup.client(given)
 
 

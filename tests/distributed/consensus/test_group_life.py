@@ -29,7 +29,6 @@ from holon_actors.storage import DiskLocked
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup
 from tests.distributed.consensus.test_group import with_group
-from tests.support.ports import free_ports
 
 ALONE = {"a": "sim://a"}
 
@@ -57,12 +56,12 @@ def test_a_host_does_not_begin_a_member_anew_whose_log_has_grown() -> None:
     async def scenario(sim: Simulation) -> None:
         async with RaftHost("a", system=sim.node("a"), disk=sim.disk("a")) as host:
             async with on(host) as member:
-                await member.propose(["put", "k", 1], timeout=20.0)
+                await member.propose(["put", "k", 1], timeout=30.0)
             with pytest.raises(ConfigError, match="new host"):
                 await on(host).start()
         host = RaftHost("a", system=sim.node("b"), disk=sim.disk("a"))
         async with host, on(host) as member:
-            assert await member.read("k", timeout=20.0) == 1
+            assert await member.read("k", timeout=30.0) == 1
 
     Simulation().run(scenario)
 
@@ -76,7 +75,7 @@ def test_a_member_is_not_started_at_an_address_where_the_others_would_not_find_i
 
     async def scenario(sim: Simulation) -> None:
         async with member(sim, "a") as one, member(sim, "b"):
-            await one.propose(["put", "k", 1], timeout=20.0)
+            await one.propose(["put", "k", 1], timeout=30.0)
         moved = member(sim, "a", a="sim://c")
         with pytest.raises(ConfigError, match="knows a at sim://a, not at sim://c"):
             await moved.start()
@@ -88,7 +87,7 @@ def test_a_member_is_not_started_at_an_address_where_the_others_would_not_find_i
 def test_who_serves_for_ever_is_told_when_the_member_has_stopped() -> None:
     async def scenario(sim: Simulation) -> None:
         async with alone(sim) as member:
-            await member.propose(["put", "k", 1], timeout=20.0)
+            await member.propose(["put", "k", 1], timeout=30.0)
             serving = asyncio.ensure_future(member.serve_forever())
             await asyncio.sleep(60.0)
             assert not serving.done()
@@ -108,7 +107,7 @@ def test_a_member_that_runs_is_not_harmed_by_another_of_its_name() -> None:
                 await on(host).start()
             with pytest.raises(ConfigError, match="before"):
                 await member.start()
-            await member.propose(["put", "k", 1], timeout=20.0)
+            await member.propose(["put", "k", 1], timeout=30.0)
             assert member.status().applied_index > 1
 
     Simulation().run(scenario)
@@ -129,9 +128,9 @@ def test_a_member_is_started_once() -> None:
 def test_join_is_for_the_first_start_and_does_no_harm_later() -> None:
     async def scenario(sim: Simulation) -> None:
         async with alone(sim) as member:
-            await member.propose(["put", "k", 1], timeout=20.0)
+            await member.propose(["put", "k", 1], timeout=30.0)
         async with alone(sim, "again", join=True) as member:
-            assert await member.read("k", timeout=20.0) == 1
+            assert await member.read("k", timeout=30.0) == 1
 
     Simulation().run(scenario)
 
@@ -140,7 +139,7 @@ def test_who_joins_waits_and_begins_no_group_of_its_own() -> None:
     async def scenario(sim: Simulation) -> None:
         async with alone(sim, join=True) as member:
             with pytest.raises(NoLeader):
-                await member.propose(["put", "k", 1], timeout=20.0)
+                await member.propose(["put", "k", 1], timeout=30.0)
             assert (member.status().role, member.status().term) == ("follower", 0)
 
     Simulation().run(scenario)
@@ -158,12 +157,12 @@ async def begin(folder: Path, name: str = "one", address: str = "") -> RaftGroup
 
 async def test_a_folder_has_one_member_at_a_time(tmp_path: Path) -> None:
     first = await begin(tmp_path)
-    with pytest.raises(DiskLocked, match="uses the folder"):
+    with pytest.raises(DiskLocked, match="in use"):
         await begin(tmp_path, "two")
-    await first.propose(["put", "k", 1], timeout=20.0)
+    await first.propose(["put", "k", 1], timeout=30.0)
     await first.close()
     second = await begin(tmp_path, "two")
-    assert await second.read("k", timeout=20.0) == 1
+    assert await second.read("k", timeout=30.0) == 1
     await second.close()
 
 
@@ -175,7 +174,7 @@ async def test_what_is_wrong_with_a_folder_says_which_one_it_is(tmp_path: Path) 
         with pytest.raises((FolderMismatch, GroupMismatch)) as caught:
             await member.start()
         await member.close()
-        assert caught.value.__notes__ == [f"the folder is {tmp_path / 'data'}"]
+        assert caught.value.__notes__ == [f"the data directory is {tmp_path / 'data'}"]
 
 
 async def begin_and_end(folder: Path) -> None:
@@ -211,7 +210,7 @@ async def test_an_address_in_use_is_said_to_be_so_and_the_folder_is_free_again(
 ) -> None:
     first = await begin(tmp_path / "first", address="tcp://127.0.0.1:0")
     address = endpoint_url(first.system.endpoint or "")
-    with pytest.raises(Exception, match="listens there already"):
+    with pytest.raises(Exception, match="already in use"):
         await begin(tmp_path / "second", address=address)
     await first.close()
     await (await begin(tmp_path / "second", address="tcp://127.0.0.1:0")).close()
@@ -224,7 +223,7 @@ async def test_an_address_in_use_is_said_to_be_so_and_the_folder_is_free_again(
 async def test_closing_a_member_ends_what_it_has_under_way(sim, group) -> None:
     name = group.leader
     member = group.groups[name]
-    await member.propose(["append", "k", 0], timeout=20.0)
+    await member.propose(["append", "k", 0], timeout=30.0)
     for other in set(group.members) - {name}:
         sim.crash(other)
     calls = [
@@ -245,7 +244,7 @@ async def test_closing_a_member_ends_what_it_has_under_way(sim, group) -> None:
 async def test_a_close_that_is_given_up_has_ended_the_calls_all_the_same(sim, group) -> None:
     name = group.leader
     member = group.groups[name]
-    await member.propose(["append", "k", 0], timeout=20.0)
+    await member.propose(["append", "k", 0], timeout=30.0)
     sim.network.isolate(name)
     call = asyncio.create_task(member.propose(["append", "k", 1], timeout=900.0))
     await asyncio.sleep(0.1)
@@ -260,9 +259,9 @@ async def test_a_close_that_is_given_up_has_ended_the_calls_all_the_same(sim, gr
 
 
 async def test_a_member_may_be_closed_by_several_at_once(tmp_path: Path) -> None:
-    members = {"a": f"tcp://127.0.0.1:{free_ports(1)[0]}"}
+    members = {"a": "tcp://127.0.0.1:0"}
     async with RaftGroup("a", members, Registers(), data_dir=tmp_path) as member:
-        await member.propose(["put", "k", 1], timeout=20.0)
+        await member.propose(["put", "k", 1], timeout=30.0)
         await asyncio.gather(member.close(), member.close())
 
 
@@ -326,10 +325,10 @@ def test_a_result_that_cannot_travel_is_reported_and_the_command_is_applied_ever
         await eventually(lambda: group.leader)
         async with group.client() as client:
             with pytest.raises(CommandFailed, match="CodecError"):
-                await client.propose("object", timeout=20.0)
+                await client.propose("object", timeout=30.0)
             with pytest.raises(CommandFailed, match="CancelledError"):
-                await client.propose("cancel", timeout=20.0)
-            await client.propose("last", timeout=20.0)
+                await client.propose("cancel", timeout=30.0)
+            await client.propose("last", timeout=30.0)
             assert await client.read("log") == ["object", "cancel", "last"]
             await eventually(lambda: group.alike, within=60)
 
@@ -347,7 +346,7 @@ async def test_who_was_removed_and_starts_again_says_that_it_takes_no_part(
     async with member("a") as first:
         async with member("b") as second:
             await first.remove("b")
-            await eventually(lambda: "b" not in second.members)
-        assert "takes no part" not in caplog.text
+            await eventually(lambda: "b" not in second.members, within=30)
+        assert "was removed" not in caplog.text
         async with member("b"):
-            await eventually(lambda: "takes no part" in caplog.text)
+            await eventually(lambda: "was removed" in caplog.text, within=30)

@@ -16,8 +16,9 @@ from holon_actors.errors import ConfigError
 from holon_actors.testing import Simulation, eventually
 from holon_actors.testing._disk.device import Device
 from tests.distributed.consensus.kit import Registers
+from tests.support.soak import SOAK
 
-GROUPS = 100
+GROUPS = 100 if SOAK else 20
 MEMBERS = {name: f"sim://{name}" for name in "abc"}
 
 
@@ -59,7 +60,7 @@ class ManyGroups:
         )
 
 
-def test_a_hundred_groups_share_links_and_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_many_groups_share_links_and_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
     syncs: Counter[Device] = Counter()
     begin = Device.begin_sync
 
@@ -80,9 +81,11 @@ def test_a_hundred_groups_share_links_and_syncs(monkeypatch: pytest.MonkeyPatch)
         for name, host in many.hosts.items():
             assert host.system._node is not None
             assert len(links_of(host.system._node)) == len(MEMBERS) - 1
-            assert host.store.statistics().records_written >= before[name].records_written + 300
+            assert (
+                host.store.statistics().records_written >= before[name].records_written + 3 * GROUPS
+            )
         assert len(syncs) == len(MEMBERS)
-        assert max(syncs.values()) < 30, "for 300 commands"
+        assert max(syncs.values()) < 30, f"for {3 * GROUPS} commands"
 
     Simulation(seed=3).run(scenario)
 

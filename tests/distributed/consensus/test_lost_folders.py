@@ -20,6 +20,7 @@ from holon_actors.testing import (
 )
 from tests.distributed.consensus.kit import SimGroup
 from tests.distributed.consensus.test_simulated import RUNS, History, Logs, calm, serves, work
+from tests.support.soak import runs
 
 
 async def scenario(sim: Simulation) -> None:
@@ -121,7 +122,7 @@ async def replaced_at_once(sim: Simulation) -> None:
 
 
 def test_a_dead_member_can_be_replaced_at_once_under_its_name() -> None:
-    explore(replaced_at_once, seeds=10, shrink_s=0.0)
+    explore(replaced_at_once, seeds=runs(10, quick=2), shrink_s=0.0)
 
 
 @pytest.mark.parametrize("part", range(2))

@@ -12,7 +12,7 @@ from holon_actors.distributed.consensus.machines import Add, Counter
 async def test_a_member_tells_its_role_its_log_and_its_disk(tmp_path: Path) -> None:
     members = {"a": "inproc://raft-metrics"}
     async with RaftGroup("a", members, Counter(), tmp_path, group="orders") as group:
-        await group.propose(Add(1), timeout=20.0)
+        await group.propose(Add(1), timeout=30.0)
         readings = read_system(group.system)
         assert readings.value(metrics.LEADS, "orders") == 1
         assert readings.value(metrics.MEMBERS, "orders") == 1

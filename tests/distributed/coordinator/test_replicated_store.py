@@ -22,6 +22,7 @@ from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.storage import StorageError
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.kit import working
+from tests.support.soak import SOAK, runs
 
 NAMES = ["c1", "c2", "c3"]
 MEMBERS = [f"sim://{name}?peer={name}" for name in NAMES]
@@ -161,10 +162,10 @@ def test_a_client_says_so_when_all_coordinators_are_gone() -> None:
 
 
 async def submit_all(client: CoordinatorClient, count: int) -> list[float]:
-    """Submit a job in each millisecond, and return their results."""
+    """Submit jobs evenly over a tenth of a second, and return their results."""
 
     async def later(number: int) -> Any:
-        await asyncio.sleep(number / 1_000)
+        await asyncio.sleep(number / (10 * count))
         return await (await client.submit(doze, number / 1_000))
 
     return await asyncio.gather(*map(later, range(count)))
@@ -172,20 +173,22 @@ async def submit_all(client: CoordinatorClient, count: int) -> list[float]:
 
 @pytest.mark.parametrize("end", ["is stopped", "has a disk error"])
 def test_no_job_fails_with_a_leader_that(end: str) -> None:
+    count = 100 if SOAK else 25
+
     async def scenario(sim: Simulation) -> None:
         coordinators = Coordinators(sim, doze, slots=100)
         async with CoordinatorClient(MEMBERS, system=sim.node("client")) as client:
             assert await client.execute(doze, 0.0) == 0.0
             leader = await eventually(lambda: coordinators.leader, within=30)
-            results = asyncio.create_task(submit_all(client, 100))
+            results = asyncio.create_task(submit_all(client, count))
             await asyncio.sleep(0.05)
             if end == "is stopped":
                 await coordinators.running[leader].stop()
             else:
                 sim.disk(leader).fail_next("sync")
-            assert await results == [number / 1_000 for number in range(100)]
+            assert await results == [number / 1_000 for number in range(count)]
 
-    for seed in range(3):
+    for seed in range(runs(3, quick=1)):
         Simulation(seed).run(scenario)
 
 

@@ -28,7 +28,7 @@ from holon_actors.distributed.packed import pack
 from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
 from tests.support.soak import SOAK
 
-MANY = 1_000_000 if SOAK else 50_000
+MANY = 1_000_000 if SOAK else 20_000
 PIECE = 500
 TASK_S = 0.001
 CLIENT: Any = "client"

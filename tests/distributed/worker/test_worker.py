@@ -12,12 +12,19 @@ from typing import Any
 import pytest
 from holon_transports import EndpointInUse
 
-from holon_actors import Engine, EngineClosed, RemoteError, ResourceLimits, flow
+from holon_actors import (
+    Engine,
+    EngineClosed,
+    MemoryLimitExceeded,
+    ResourceLimits,
+    flow,
+)
 from holon_actors.distributed import Coordinator, NoWorkers, PoisonTask, SchedulingSettings, Worker
 from holon_actors.distributed.coordinator import worker_registry
 from tests.support.waiting import until
 
 LIMIT = 512 * 1024 * 1024
+HEARTBEAT_S = 30.0  # a link that a busy machine breaks would count against a task
 
 
 @flow
@@ -40,13 +47,15 @@ def greedy(x: int) -> int:
 @pytest.fixture
 async def coordinator() -> AsyncIterator[Coordinator]:
     settings = SchedulingSettings(poison_threshold=2)
-    async with Coordinator(bind="tcp://127.0.0.1:0", settings=settings) as made:
+    async with Coordinator(
+        bind="tcp://127.0.0.1:0", settings=settings, heartbeat=HEARTBEAT_S
+    ) as made:
         yield made
 
 
 def joining(coordinator: Coordinator, flows: Any, **options: Any) -> Worker:
     assert coordinator.endpoint is not None
-    return Worker(join=coordinator.endpoint, flows=flows, **options)
+    return Worker(join=coordinator.endpoint, flows=flows, heartbeat=HEARTBEAT_S, **options)
 
 
 async def squares(coordinator: Coordinator, count: int, served: Any = square) -> list[int]:
@@ -70,7 +79,7 @@ async def test_a_task_that_needs_too_much_memory_is_the_one_that_is_named(
 ) -> None:
     engine = Engine(max_concurrency=1, queue_size=10, resource_limits=ResourceLimits(memory=LIMIT))
     async with engine, joining(coordinator, [greedy], engine=engine):
-        with pytest.raises(RemoteError, match="MemoryLimitExceeded: flow 'greedy'") as raised:
+        with pytest.raises(MemoryLimitExceeded, match="flow 'greedy'") as raised:
             await squares(coordinator, 20, greedy)
     assert "task 13 of flow 'greedy'" in raised.value.__notes__[-1]
 
@@ -78,13 +87,16 @@ async def test_a_task_that_needs_too_much_memory_is_the_one_that_is_named(
 async def test_the_engine_of_a_worker_says_how_many_tasks_it_takes(
     coordinator: Coordinator,
 ) -> None:
-    running, most = 0, 0
+    running, most, full = 0, 0, asyncio.Event()
 
     @flow
     async def busy(x: int) -> int:
         nonlocal running, most
         running += 1
         most = max(most, running)
+        if running == 3:
+            full.set()
+        await full.wait()
         await asyncio.sleep(0.001)
         running -= 1
         return x
@@ -98,6 +110,7 @@ async def test_the_engine_of_a_worker_says_how_many_tasks_it_takes(
 async def test_a_worker_serves_flows_from_and_up_to_any_time(
     coordinator: Coordinator, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(worker_registry, "_LACKING_S", 30.0)
     async with joining(coordinator, []) as worker:
         running = asyncio.create_task(squares(coordinator, 10))
         await worker.register(None, square)

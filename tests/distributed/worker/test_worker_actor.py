@@ -100,7 +100,7 @@ async def test_work_of_a_coordinator_ends_when_another_one_leads(
     assert await held.begun.get() == 2
     assert held.cancelled == [1]
     old.run(3)
-    assert await old.result() == BatchRefused(1, "another coordinator leads", 1.0)
+    assert await old.result() == BatchRefused(1, "another coordinator is the leader", 1.0)
     held.leave.set()
     assert await new.result() == [2]
 

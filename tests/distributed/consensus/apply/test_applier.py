@@ -34,6 +34,7 @@ from holon_actors.distributed.consensus.apply.snapshot_codec import UnreadableSn
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
 from holon_actors.distributed.consensus.core.reasons import BUSY
+from tests.distributed.examples import some_examples
 
 RAISED = {"memory": MemoryError, "cancel": asyncio.CancelledError, "wait": NotYet}
 ALONE = Configuration(voters=("a",), addresses=(("a", "sim://a"),))
@@ -248,6 +249,7 @@ COMMANDS = st.lists(
 )
 
 
+@some_examples
 @given(COMMANDS, st.integers(0, 20))
 def test_a_snapshot_at_any_point_changes_nothing(commands, cut) -> None:
     log = Log()
@@ -282,6 +284,7 @@ ENTRIES = st.lists(
 )
 
 
+@some_examples
 @given(ENTRIES, st.integers(1, 20))
 def test_entries_that_are_applied_together_come_to_what_each_of_them_does(datas, limit) -> None:
     with pytest.MonkeyPatch.context() as patch:

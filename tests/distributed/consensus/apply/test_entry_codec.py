@@ -19,6 +19,7 @@ from holon_actors.distributed.consensus.apply.entry_codec import (
     read_entry,
 )
 from holon_actors.distributed.consensus.errors import ProposalTooLarge
+from tests.distributed.examples import some_examples
 
 SIMPLE = st.none() | st.booleans() | st.integers() | st.text(max_size=9) | st.binary(max_size=9)
 VALUES = SIMPLE | st.lists(SIMPLE, max_size=3) | st.dictionaries(SIMPLE, SIMPLE, max_size=3)
@@ -30,6 +31,7 @@ class Set:
     value: int
 
 
+@some_examples
 @given(st.lists(st.tuples(st.integers(1, 2**63 - 1), VALUES), min_size=1, max_size=4))
 def test_commands_come_out_as_they_went_in(commands) -> None:
     body = CommandPacker(10**6)
@@ -42,6 +44,7 @@ def test_commands_come_out_as_they_went_in(commands) -> None:
     assert body.size == len(body.data())
 
 
+@some_examples
 @given(st.lists(st.lists(VALUES, max_size=3), max_size=6))
 def test_entries_read_together_are_what_each_of_them_is(entries) -> None:
     datas = [open_entry(5, 0.0)]
@@ -120,6 +123,7 @@ def test_entries_without_commands_say_what_they_are() -> None:
     assert read_entry(clock_entry(2.5)) == ((CommandKind.CLOCK, 0, 0, 2.5, []), [])
 
 
+@some_examples
 @given(st.binary())
 def test_any_bytes_are_read_or_refused(data: bytes) -> None:
     for read in (read_entry, read_body):
@@ -129,6 +133,7 @@ def test_any_bytes_are_read_or_refused(data: bytes) -> None:
             pass
 
 
+@some_examples
 @given(st.data())
 def test_a_damaged_entry_is_read_or_refused(data) -> None:
     body = CommandPacker(10**6)

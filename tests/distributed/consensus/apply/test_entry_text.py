@@ -34,7 +34,7 @@ def command(*values: Any) -> bytes:
         (EntryKind.COMMAND, entries.clock_entry(1.5), "clock", "1.500 s"),
         (EntryKind.COMMAND, command("x", 1), "command", "session 7: 'x', 1"),
         (EntryKind.COMMAND, command(*range(9)), "command", "session 7: 0, 1, 2, and 6 more"),
-        (EntryKind.COMMAND, b"", "unreadable", "it announces more than it holds"),
+        (EntryKind.COMMAND, b"", "unreadable", "the declared length exceeds the data"),
     ],
     ids=["noop", "members", "open", "close", "clock", "command", "commands", "unreadable"],
 )

@@ -4,6 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.apply.group_clock import GroupClock
+from tests.distributed.examples import some_examples
 
 TIMES = st.floats(0, 1e6)
 
@@ -33,6 +34,7 @@ def test_a_follower_counts_on_from_each_stamp_of_its_leader() -> None:
     assert clock.now(51.0) == 102.0
 
 
+@some_examples
 @given(st.lists(st.tuples(TIMES, TIMES)))
 def test_the_time_of_a_leader_never_goes_back_and_is_never_behind_a_stamp(observed) -> None:
     clock = GroupClock(0.0, 0.0)
@@ -45,6 +47,7 @@ def test_the_time_of_a_leader_never_goes_back_and_is_never_behind_a_stamp(observ
         assert last >= stamp
 
 
+@some_examples
 @given(st.lists(st.tuples(TIMES, TIMES), min_size=1))
 def test_a_follower_is_never_ahead_of_a_leader_whose_clock_runs_alike(steps) -> None:
     leader, follower = GroupClock(0.0, 0.0), GroupClock(0.0, 0.0)

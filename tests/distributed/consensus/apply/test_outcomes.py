@@ -11,13 +11,16 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     outcome_of,
     value_of,
 )
+from tests.distributed.examples import some_examples
 
 
+@some_examples
 @given(st.none() | st.booleans() | st.floats(allow_nan=False) | st.binary() | st.integers())
 def test_a_simple_result_comes_back_as_it_was(value) -> None:
     assert value_of(outcome_of(value)) == value
 
 
+@some_examples
 @given(
     st.recursive(
         st.none() | st.integers() | st.text(),

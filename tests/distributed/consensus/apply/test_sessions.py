@@ -5,6 +5,7 @@ from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.apply import sessions as module
 from holon_actors.distributed.consensus.apply.sessions import ClientSession, Sessions
+from tests.distributed.examples import some_examples
 
 
 def test_the_longest_unheard_session_is_forgotten_first() -> None:
@@ -35,6 +36,7 @@ def test_a_closed_session_is_gone() -> None:
     assert len(sessions) == 0
 
 
+@some_examples
 @given(st.dictionaries(st.integers(1, 40), st.integers()), st.lists(st.integers(1, 60)))
 def test_results_are_kept_exactly_from_the_lowest_awaited_on(
     results: dict[int, int], steps: list[int]
@@ -58,6 +60,7 @@ def test_a_session_is_full_when_too_much_is_kept(monkeypatch) -> None:
     assert session.full
 
 
+@some_examples
 @given(
     st.lists(
         st.tuples(

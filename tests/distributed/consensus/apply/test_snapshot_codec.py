@@ -24,6 +24,7 @@ from holon_actors.distributed.consensus.apply.snapshot_codec import (
     Work,
     packed,
 )
+from tests.distributed.examples import some_examples
 
 NOISE = random.Random(0).randbytes(2 * BLOCK_BYTES)
 HEAD = ["head"]
@@ -62,6 +63,7 @@ VALUES = st.one_of(
 )
 
 
+@some_examples
 @given(st.lists(VALUES, max_size=6), st.integers(0, 6), st.integers(9, 99), st.integers(1, 99))
 def test_what_is_packed_is_read_whatever_the_blocks_are(parts, ready, block_bytes, ahead) -> None:
     with pytest.MonkeyPatch.context() as patch:
@@ -72,6 +74,7 @@ def test_what_is_packed_is_read_whatever_the_blocks_are(parts, ready, block_byte
         assert unpacked(data) == [HEAD, *parts]
 
 
+@some_examples
 @given(st.lists(VALUES, min_size=1, max_size=4), st.data())
 def test_what_is_cut_off_is_refused_or_ends_with_a_part(parts, data) -> None:
     whole = all_of(parts)
@@ -83,6 +86,7 @@ def test_what_is_cut_off_is_refused_or_ends_with_a_part(parts, data) -> None:
     assert found == [HEAD, *parts][: len(found)]
 
 
+@some_examples
 @given(st.lists(VALUES, min_size=1, max_size=4), st.data())
 def test_bytes_that_changed_are_read_or_refused(parts, data) -> None:
     changed = bytearray(all_of(parts))
@@ -132,13 +136,13 @@ def test_a_head_that_cannot_be_packed_is_told_of_at_once() -> None:
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"\0\0\0", "cut off"),
-        (all_of([]) + b"\0", "cut off"),
-        (with_block(2**64 - 1, b""), "at most"),
+        (b"\0\0\0", "truncated"),
+        (all_of([]) + b"\0", "truncated"),
+        (with_block(2**64 - 1, b""), "exceed the limit"),
         (with_block(PART_BYTES_MAX, b""), "content size"),
-        (with_block(3, b"1234"), "4 bytes for 3"),
+        (with_block(3, b"1234"), "4 bytes.* 3"),
         (with_block(99, b"not zstd"), "content size"),
-        (with_block(99, zstandard.compress(b"")), "unpack to 99"),
+        (with_block(99, zstandard.compress(b"")), "to 99 bytes"),
         (with_block(1, b"\xc1"), "msgpack"),
         (with_block(99, zstandard.compress(bytes(99)) + b"x"), "unused"),
     ],

@@ -142,7 +142,7 @@ def test_what_may_have_happened_is_of_unknown_outcome_for_good(answer) -> None:
 @with_script
 async def test_what_is_with_a_member_is_of_unknown_outcome(script, calls) -> None:
     script.delay = 4.0
-    with pytest.raises(OutcomeUnknown, match="awaited"):
+    with pytest.raises(OutcomeUnknown, match="no response"):
         await calls.propose("x", 5.0)
 
 
@@ -264,9 +264,9 @@ async def test_an_error_that_a_member_should_not_have_leaves_the_outcome_unknown
 async def test_answers_that_do_not_fit_are_not_taken(script, calls) -> None:
     script.delay = 0.0
     script.answer = lambda request: [1, 2]
-    with pytest.raises(OutcomeUnknown, match="2 answers to 1"):
+    with pytest.raises(OutcomeUnknown, match="2 results for 1"):
         await calls.propose("x", 1.0)
-    with pytest.raises(NoLeader, match="2 answers to 1"):
+    with pytest.raises(NoLeader, match="2 results for 1"):
         await calls.read("x", 1.0, False)
 
 

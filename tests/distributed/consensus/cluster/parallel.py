@@ -10,7 +10,7 @@ from multiprocessing import get_context
 from tests.distributed.consensus.cluster.mutants import MUTANTS, planted
 from tests.distributed.consensus.cluster.running import Failure, Report, run_seed, sweep
 
-__all__ = ["finds", "hunt_on", "processes", "sweep_on"]
+__all__ = ["hunt", "hunt_on", "processes", "sweep_on"]
 
 _SLICE = 25  # seeds: short, as all wait for the last one
 _HUNT = 25
@@ -42,7 +42,7 @@ def hunt_on(pool: Executor, mutant: str) -> Failure | None:
     step = os.cpu_count() or 1
     for n in range(0, len(starts), step):
         batch = [
-            pool.submit(_hunt, mutant, range(start, min(start + _HUNT, seeds)))
+            pool.submit(hunt, mutant, range(start, min(start + _HUNT, seeds)))
             for start in starts[n : n + step]
         ]
         found = [failure for future in batch if (failure := future.result()) is not None]
@@ -51,12 +51,8 @@ def hunt_on(pool: Executor, mutant: str) -> Failure | None:
     return None
 
 
-def finds(mutant: str, seed: int) -> bool:
-    """Return whether this seed finds a planted bug."""
-    return _hunt(mutant, [seed]) is not None
-
-
-def _hunt(mutant: str, seeds: Sequence[int]) -> Failure | None:
+def hunt(mutant: str, seeds: Sequence[int]) -> Failure | None:
+    """Return the first failure that a planted bug causes in these seeds, in this process."""
     focus = MUTANTS[mutant].focus
     with planted(mutant):
         failures = sweep(seeds, focus=focus)[1]

@@ -154,17 +154,14 @@ def sweep(
 
 @contextmanager
 def _collected_by_hand() -> Iterator[None]:
-    """Leave the collection of garbage to the caller, and exempt older objects. A run makes many
-    objects and hardly any cycles, but is a cycle itself at its end. So garbage is collected only
-    then.
+    """Leave the collection of garbage to the caller. A run makes many objects and hardly any
+    cycles, but is a cycle itself at its end. So garbage is collected only then.
     """
     was_enabled = gc.isenabled()
     gc.disable()
-    gc.freeze()
     try:
         yield
     finally:
-        gc.unfreeze()
         if was_enabled:
             gc.enable()
 

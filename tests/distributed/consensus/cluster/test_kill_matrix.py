@@ -1,5 +1,7 @@
 """Every planted bug is found: by the simulator of the core within its number of seeds, and then the
 right core passes the very seed that found it; or by a directed test, which fails with it.
+
+Only `make soak` runs the whole matrix. Other runs try a few bugs that the first seeds find.
 """
 
 from __future__ import annotations
@@ -10,11 +12,20 @@ from concurrent.futures import ProcessPoolExecutor
 import pytest
 
 from tests.distributed.consensus.cluster import directed, matrix
-from tests.distributed.consensus.cluster.known_seeds import known_seed
 from tests.distributed.consensus.cluster.mutants import MUTANTS, planted
-from tests.distributed.consensus.cluster.parallel import finds, hunt_on, processes
+from tests.distributed.consensus.cluster.parallel import hunt, hunt_on, processes
 from tests.distributed.consensus.cluster.running import sweep
 from tests.support.soak import SOAK
+
+CHEAP = [
+    "acknowledges_at_once",
+    "forgets_its_vote",
+    "heartbeats_are_not_capped",
+    "leases_ignore_drift",
+    "skips_the_joint_configuration",
+    "truncates_on_a_match",
+]
+whole_matrix = pytest.mark.skipif(SOAK <= 1, reason="the whole matrix is for `make soak`")
 
 
 @pytest.fixture(scope="module")
@@ -23,15 +34,19 @@ def pool() -> Iterator[ProcessPoolExecutor]:
         yield made
 
 
+@pytest.mark.parametrize("name", CHEAP)
+def test_the_first_seeds_find_the_planted_bug(name: str) -> None:
+    assert hunt(name, range(MUTANTS[name].seeds)) is not None
+
+
+@whole_matrix
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", [name for name, each in MUTANTS.items() if each.seeds])
 def test_the_planted_bug_is_found(pool: ProcessPoolExecutor, name: str) -> None:
-    seed = known_seed(name)
-    if not SOAK and seed is not None and pool.submit(finds, name, seed).result():
-        return
     assert hunt_on(pool, name) is not None, f"not in {MUTANTS[name].seeds} seeds"
 
 
+@whole_matrix
 @pytest.mark.parametrize("name", [name for name, each in MUTANTS.items() if each.test])
 def test_the_directed_test_fails_with_the_planted_bug(pool: ProcessPoolExecutor, name: str) -> None:
     assert pool.submit(directed.main, name).result() == pytest.ExitCode.TESTS_FAILED

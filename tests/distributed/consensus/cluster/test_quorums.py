@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from tests.distributed.consensus.cluster.quorums import has_quorum, legal_change
+from tests.distributed.examples import some_examples
 
 groups = st.sets(st.sampled_from("abcde"), min_size=1).map(lambda names: tuple(sorted(names)))
 configurations = st.builds(Configuration, groups, st.just(()) | groups)
@@ -24,12 +25,14 @@ def quorums(configuration: Configuration) -> list[frozenset[str]]:
     ]
 
 
+@some_examples
 @given(configurations, configurations)
 def test_legal_changes_leave_no_two_quorums_apart(old: Configuration, new: Configuration) -> None:
     if legal_change(old, new):
         assert all(a & b for a in quorums(old) for b in quorums(new))
 
 
+@some_examples
 @given(groups, groups)
 def test_what_is_not_legal_has_two_quorums_apart(
     old: tuple[str, ...], new: tuple[str, ...]

@@ -51,9 +51,9 @@ def test_a_message_that_a_member_refuses_is_a_violation() -> None:
 
 
 def test_afterwards_garbage_is_collected_as_before() -> None:
+    before = gc.isenabled(), gc.get_freeze_count() > 0
     sweep(range(2))
-    assert gc.isenabled()
-    assert gc.get_freeze_count() == 0
+    assert (gc.isenabled(), gc.get_freeze_count() > 0) == before
 
 
 def test_reports_add_up() -> None:

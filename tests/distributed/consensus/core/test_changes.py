@@ -10,6 +10,7 @@ from holon_actors.distributed.consensus.core import changes, reasons
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.inputs import ConfigurationChange
 from tests.distributed.consensus.core.kit import voters
+from tests.distributed.examples import some_examples
 
 ABC = voters("a", "b", "c", learners="l")
 
@@ -106,6 +107,7 @@ def configurations(draw: st.DrawFn) -> Configuration:
     )
 
 
+@some_examples
 @given(configurations(), any_change)
 def test_a_change_that_is_not_refused_ends_as_was_asked_by_valid_steps(
     before: Configuration, change: ConfigurationChange

@@ -8,10 +8,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
+from tests.distributed.examples import some_examples
 
 names = st.lists(st.text(max_size=5), unique=True).map(lambda group: tuple(sorted(group)))
 
 
+@some_examples
 @given(
     st.builds(
         Configuration,

@@ -12,6 +12,7 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import Recovered
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind, SnapshotMeta
 from tests.distributed.consensus.core.kit import entries, genesis, voters
+from tests.distributed.examples import some_examples
 
 ABC = voters("a", "b", "c")
 
@@ -67,6 +68,7 @@ def test_logs_are_compared_by_term_first_and_then_by_index(
     assert log_of(1, 2, 2).is_behind(last_index, last_term) == fit
 
 
+@some_examples
 @given(
     st.lists(st.integers(1, 4), min_size=1, max_size=8).map(sorted),
     st.integers(0, 7),

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from holon_actors.distributed.consensus.core._progress import Progress, Sending
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from tests.distributed.consensus.core.kit import voters
+from tests.distributed.examples import some_examples
 
 META = SnapshotMeta(9, 1, voters("a"), 100)
 
@@ -148,6 +149,7 @@ def test_a_snapshot_is_forgotten_when_it_is_not_sent_any_more() -> None:
     assert (progress.meta, progress.offset) == (None, 0)
 
 
+@some_examples
 @given(st.lists(st.tuples(st.sampled_from("aArRs"), st.integers(0, 12), st.integers(0, 12))))
 def test_the_match_only_grows_and_the_next_is_behind_it(
     events: list[tuple[str, int, int]],

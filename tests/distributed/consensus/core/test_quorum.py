@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from holon_actors.distributed.consensus.core import quorum
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.quorum import Tally
+from tests.distributed.examples import some_examples
 
 NAMES = tuple("abcdefg")
 groups = st.lists(st.sampled_from(NAMES), unique=True, max_size=7).map(lambda g: tuple(sorted(g)))
@@ -25,11 +26,13 @@ def in_quorum(configuration: Configuration, names: set[str]) -> bool:
     )
 
 
+@some_examples
 @given(configurations, st.sets(st.sampled_from(NAMES)))
 def test_a_quorum_is_a_majority_of_each_side(configuration: Configuration, names: set[str]) -> None:
     assert quorum.reached(configuration, names) == in_quorum(configuration, names)
 
 
+@some_examples
 @given(configurations, st.lists(st.integers(0, 9), min_size=7, max_size=7))
 def test_the_value_of_a_quorum_is_the_largest_that_one_has(
     configuration: Configuration, values: list[int]
@@ -40,6 +43,7 @@ def test_the_value_of_a_quorum_is_the_largest_that_one_has(
     assert not in_quorum(configuration, {name for name in NAMES if matched[name] > value})
 
 
+@some_examples
 @given(configurations, st.sets(st.sampled_from(NAMES)), st.sets(st.sampled_from(NAMES)))
 def test_two_quorums_have_a_member_in_common(
     configuration: Configuration, one: set[str], other: set[str]
@@ -48,6 +52,7 @@ def test_two_quorums_have_a_member_in_common(
         assert one & other
 
 
+@some_examples
 @given(configurations, st.dictionaries(st.sampled_from(NAMES), st.booleans()))
 def test_an_election_is_open_as_long_as_it_can_still_go_either_way(
     configuration: Configuration, votes: dict[str, bool]

@@ -40,6 +40,7 @@ from holon_actors.distributed.consensus.core.messages import (
 from holon_actors.distributed.consensus.core.roles import Role
 from holon_actors.distributed.consensus.core.settings import CoreSettings
 from tests.distributed.consensus.core.kit import Cluster, entries, genesis, meta_of, voters
+from tests.support.soak import runs
 
 ABC = voters("a", "b", "c")
 
@@ -318,7 +319,7 @@ class Chaos:
             assert cluster[name].state == cluster[leader].state
 
 
-@settings(deadline=None, max_examples=40, suppress_health_check=list(HealthCheck))
+@settings(deadline=None, max_examples=runs(40, quick=10), suppress_health_check=list(HealthCheck))
 @given(
     st.randoms(use_true_random=True),
     st.sampled_from([3, 5]),

@@ -23,6 +23,7 @@ from holon_actors.distributed.consensus.core.messages import (
 )
 from holon_actors.distributed.consensus.core.settings import CoreSettings
 from tests.distributed.consensus.core.kit import Cluster, meta_of
+from tests.distributed.examples import some_examples
 
 SMALL = CoreSettings(trailing_entries=0, chunk_bytes=4, chunks_inflight_max=3)
 
@@ -210,6 +211,7 @@ def test_a_member_that_was_restarted_while_one_chunk_was_on_its_way_begins_again
     assert chunks(cluster) == [0]
 
 
+@some_examples
 @given(st.integers(1, 5), st.integers(1, 4), st.lists(st.integers(0, 99), max_size=60))
 def test_whatever_is_lost_doubled_or_overtaken_the_snapshot_arrives(
     size: int, ahead: int, choices: list[int]

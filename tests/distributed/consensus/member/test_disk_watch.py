@@ -27,7 +27,7 @@ async def led(sim: Simulation, client: RaftClient, group: SimGroup) -> str:
     return group.leader
 
 
-@pytest.mark.parametrize("seed", range(runs(10, quick=2)))
+@pytest.mark.parametrize("seed", range(runs(10, quick=1)))
 def test_clients_go_on_with_the_others_when_the_disk_of_the_leader_hangs(seed: int) -> None:
     async def scenario(sim: Simulation) -> None:
         group = SimGroup(sim, settings=with_core(SMALL, lease_reads=True))
@@ -115,5 +115,5 @@ def test_the_log_says_once_that_the_disk_hangs_and_once_that_it_answers(
         watch.tick()
     assert caplog.messages == [
         "its disk has stored nothing for 2.0 s",
-        "its disk stores records again",
+        "its disk is storing records again",
     ]

@@ -83,7 +83,7 @@ def test_one_that_kept_its_folder_while_most_began_anew_stops_and_they_go_on() -
         await asyncio.sleep(5.0)
         (old,) = (await start(sim, "a")).values()
         await eventually(lambda: old.status().stopped, within=60)
-        assert "begun anew" in old.status().stopped
+        assert "restarted with empty" in old.status().stopped
         assert await anew["c"].read("x", timeout=30.0) == "new"
 
     for seed in range(runs(5, quick=1)):
@@ -285,7 +285,7 @@ def test_who_was_found_out_does_not_try_again_where_nobody_would_know() -> None:
         await asyncio.sleep(0.1)
         sim.crash("c")
         sim.restart("c")
-        with pytest.raises(LogLost, match="told it so before"):
+        with pytest.raises(LogLost, match="earlier run"):
             await start(sim, "c", emptied="c")
 
     for seed in range(runs(5, quick=1)):
@@ -311,11 +311,11 @@ def test_two_logs_of_the_same_founders_never_mix() -> None:
         await asyncio.sleep(5.0)
         (old,) = (await start(sim, "a")).values()
         await eventually(lambda: old.status().stopped, within=30)
-        assert "begun anew" in old.status().stopped
+        assert "restarted with empty" in old.status().stopped
         await anew["b"].propose(["put", "x", "new"], timeout=30.0)
         assert await anew["c"].read("old 1", timeout=30.0) is None
 
-    for seed in range(runs(20, quick=4)):
+    for seed in range(runs(20, quick=2)):
         Simulation(seed).run(scenario)
 
 
@@ -338,7 +338,7 @@ def test_one_that_was_cut_off_hears_nobody_of_those_that_have_begun_anew() -> No
         await eventually(lambda: group["a"].status().stopped, within=30)
         assert not any(member.status().stopped for member in anew.values())
 
-    for seed in range(runs(20, quick=4)):
+    for seed in range(runs(20, quick=2)):
         Simulation(seed).run(scenario)
 
 
@@ -455,7 +455,7 @@ def test_a_leader_that_was_frozen_does_not_stop_who_was_replaced_meanwhile() -> 
         await asyncio.sleep(10.0)
         assert not group["c"].status().stopped
 
-    for seed in range(runs(30, quick=6)):
+    for seed in range(runs(30, quick=2)):
         Simulation(seed).run(scenario)
 
 

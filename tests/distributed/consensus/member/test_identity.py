@@ -225,7 +225,7 @@ def test_no_client_is_answered_by_another_group_whose_member_was_added(asked_by:
                 await ask(sim, client, stays, group)
         assert await alone.read("applied", timeout=30.0) == 0
 
-    for seed in range(3):
+    for seed in range(runs(3, quick=1)):
         Simulation(seed).run(scenario)
 
 

@@ -73,7 +73,7 @@ def test_a_member_whose_folder_was_emptied_or_put_back_stops_and_says_what_to_do
         back = member("c", sim.node("c"), sim.disk("other"), join=folder == "empty, to join")
         await back.start()
         causes = [event.cause async for event in back.watch() if type(event) is MemberFailed]
-        assert "add another one with a new name" in causes[0]
+        assert "with a new name" in causes[0]
         with pytest.raises(MemberStopped, match="LogLost"):
             await back.read("x", timeout=30.0)
         await group["a"].propose(["put", "x", 3], timeout=30.0)

@@ -16,6 +16,7 @@ from holon_actors.distributed.consensus.member.log_writer import LogWriter
 from holon_actors.distributed.consensus.member.peer_transport import PeerTransport
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import Registers, SimGroup, with_core
+from tests.support.soak import runs
 
 ENTRIES = 600
 PARTS = 40
@@ -134,7 +135,7 @@ def test_a_snapshot_is_restored_in_steps_between_other_work(
         assert isinstance(machine, InSteps)
         assert machine.steps >= PARTS
 
-    for seed in range(3):
+    for seed in range(runs(3, quick=1)):
         Simulation(seed=seed).run(scenario)
 
 

@@ -4,6 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
+from tests.distributed.examples import some_examples
 
 
 def test_a_call_has_happened_if_its_own_term_is_committed_at_its_place() -> None:
@@ -41,6 +42,7 @@ def test_places_that_a_snapshot_has_passed_are_given_up() -> None:
     assert waiting.take_all() == ["at 9"]
 
 
+@some_examples
 @given(st.lists(st.integers(1, 20)), st.integers(0, 21))
 def test_reads_are_due_in_order_once_their_index_is_applied(indexes: list[int], applied: int):
     waiting: PendingCalls[tuple[int, int]] = PendingCalls()

@@ -36,7 +36,7 @@ def test_a_member_with_an_emptied_folder_that_is_to_join_stops_also_while_nobody
         back = joining(sim, "c", "abc")
         await back.start()
         async with asyncio.timeout(LONG_S):
-            with pytest.raises(MemberStopped, match=r"LogLost.*a knows that it had one"):
+            with pytest.raises(MemberStopped, match=r"LogLost.*a recorded that it had a log"):
                 await back.serve_forever()
 
         # The folder is not marked: should the member have been removed, it can be added again.

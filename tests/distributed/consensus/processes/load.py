@@ -1,7 +1,8 @@
 """Clients that write down what they asked and what came of it: a history to be judged.
 
-As a process: `python load.py SEED SECONDS NAME=ENDPOINT...` prints the history as JSON. `main()`
-does the same until its input is closed: `SEED GROUP NAME=ENDPOINT...`.
+As a process: `python load.py SEED NAME=ENDPOINT...` runs until its input is closed and the group
+has answered 100 more calls, and prints the history as JSON. `main()` stops as soon as its input is
+closed: `SEED GROUP NAME=ENDPOINT...`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from holon_actors.distributed.consensus import (
     RaftGroup,
     RaftSettings,
 )
-from holon_actors.testing import Operation
+from holon_actors.testing import Operation, eventually
 
 CLIENTS = 6
 KEYS_PER_ERA = 3
@@ -75,7 +76,7 @@ async def read_all(client: RaftClient, history: History) -> None:
     loop = asyncio.get_running_loop()
     for key in sorted({operation.call[1] for operation in history.operations}):
         start = loop.time()
-        value = await client.read(key, timeout=_ASK_TIMEOUT_S * 4)
+        value = await client.read(key, timeout=60.0)
         history.operations.append(Operation("last", ("get", key), value, start, loop.time()))
 
 
@@ -133,25 +134,33 @@ def read_operations(printed: bytes) -> list[Operation]:
     ]
 
 
-async def run_for(seed: str, seconds: str, *peers: str) -> None:
-    stop = asyncio.Event()
-    asyncio.get_running_loop().call_later(float(seconds), stop.set)
-    await print_load(int(seed), "raft", peers, stop, CLIENTS)
+async def run_until_recovered(seed: str, *peers: str) -> None:
+    history, stop = History(), asyncio.Event()
+    waiting = asyncio.create_task(print_load(int(seed), "raft", peers, history, stop, CLIENTS))
+    await asyncio.to_thread(sys.stdin.read)
+    before = history.answered
+    await eventually(lambda: history.answered > before + 100, within=60.0)
+    stop.set()
+    await waiting
 
 
 async def run_until_closed(seed: str, group: str, *peers: str) -> None:
     stop = asyncio.Event()
-    waiting = asyncio.create_task(print_load(int(seed), group, peers, stop, clients=2))
+    waiting = asyncio.create_task(print_load(int(seed), group, peers, History(), stop, clients=2))
     await asyncio.to_thread(sys.stdin.read)
     stop.set()
     await waiting
 
 
 async def print_load(
-    seed: int, group: str, peers: tuple[str, ...], stop: asyncio.Event, clients: int
+    seed: int,
+    group: str,
+    peers: tuple[str, ...],
+    history: History,
+    stop: asyncio.Event,
+    clients: int,
 ) -> None:
     members = dict(peer.split("=", 1) for peer in peers)
-    history = History()
     await run_load(members, history, seed, stop, group=group, clients=clients, insecure=True)
     operations = [[o.client, o.call, o.result, o.start, o.end] for o in history.operations]
     print(json.dumps([operations, history.failed]))  # noqa: T201
@@ -162,4 +171,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(run_for(*sys.argv[1:]))
+    asyncio.run(run_until_recovered(*sys.argv[1:]))

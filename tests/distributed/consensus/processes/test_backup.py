@@ -9,7 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from holon_actors import ActorNotFound, ActorStopped, ActorSystem, NodeUnreachable
 from holon_actors.distributed.consensus import RaftGroup
+from holon_actors.distributed.consensus.client.request_sender import member_address
+from holon_actors.distributed.consensus.wire.requests import Describe
+from holon_actors.testing import eventually
 from tests.distributed.consensus.processes.cluster import ENVIRONMENT, Processes
 
 
@@ -24,7 +28,7 @@ async def raft(*words: str) -> str:
     return out.decode()
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(300)
 async def test_a_group_that_has_lost_all_members_comes_back_from_a_copy_of_one_folder(
     tmp_path: Path,
 ) -> None:
@@ -50,19 +54,34 @@ async def test_a_group_that_has_lost_all_members_comes_back_from_a_copy_of_one_f
         await put(processes, "again")
         for name in ("m0", "m2"):
             await processes.start(name, join=True)
-            await raft("add", addresses["m1"], name, addresses[name], "--timeout", "30s")
+            await until_it_responds(name, addresses[name])  # or it would not catch up in time
+            await raft("add", addresses["m1"], name, addresses[name], "--timeout", "60s")
         await put(processes, "after")
 
         # Now any of them can be spared, also the first one.
         await processes.kill("m1")
         async with RaftGroup.client(processes.members) as client:
-            assert [await client.read(key, timeout=20.0) for key in ("before", "after")] == [1, 1]
-            assert await client.read("lost", timeout=20.0) is None
+            assert [await client.read(key, timeout=60.0) for key in ("before", "after")] == [1, 1]
+            assert await client.read("lost", timeout=60.0) is None
     except Exception as error:
         error.add_note(processes.logs())
         raise
     finally:
         await processes.close()
+
+
+async def until_it_responds(name: str, url: str) -> None:
+    async with ActorSystem("admin") as system:
+        ref = system.ref(member_address("raft", name, url))
+
+        async def responds() -> bool:
+            try:
+                await ref.ask(Describe(), timeout=60.0)
+            except (ActorNotFound, ActorStopped, NodeUnreachable):
+                return False
+            return True
+
+        await eventually(responds, within=60.0)
 
 
 def lose_folders(parent: Path) -> None:
@@ -73,4 +92,4 @@ def lose_folders(parent: Path) -> None:
 
 async def put(processes: Processes, key: str) -> None:
     async with RaftGroup.client(processes.members) as client:
-        await client.propose(["put", key, 1], timeout=20.0)
+        await client.propose(["put", key, 1], timeout=60.0)

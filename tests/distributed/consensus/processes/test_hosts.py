@@ -18,7 +18,6 @@ from tests.hosts.network import HUB, NAMES, Network
 from tests.support.soak import SOAK
 
 TORMENT_S = 5.0 if not SOAK else 15.0 if SOAK == 1 else 120.0
-HEALED_S = 5.0
 
 
 @pytest.fixture
@@ -31,19 +30,24 @@ async def processes(network: Network, tmp_path: Path) -> AsyncIterator[Processes
     await processes.close()
 
 
-async def load(network: Network, processes: Processes, seconds: float) -> list[Operation]:
-    """What clients on the bridge have asked and heard."""
+async def load(network: Network, processes: Processes, healed: asyncio.Event) -> list[Operation]:
+    """What clients on the bridge have asked and heard. Fails unless the group answers again once
+    the network has healed.
+    """
     peers = [f"{name}={endpoint}" for name, endpoint in processes.members.items()]
     process = await asyncio.create_subprocess_exec(
         *network.command(HUB),
         sys.executable,
         str(Path(__file__).with_name("load.py")),
         "1",
-        str(seconds),
         *peers,
         env=ENVIRONMENT,
+        stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )
+    await healed.wait()
+    assert process.stdin is not None
+    process.stdin.close()
     output, _ = await process.communicate()
     assert process.returncode == 0, processes.logs()
     return read_operations(output)
@@ -73,11 +77,11 @@ async def torment(network: Network, seed: int, seconds: float) -> None:
 async def test_a_group_on_hosts_that_lose_each_other_stays_linearizable(
     network: Network, processes: Processes
 ) -> None:
-    asking = asyncio.ensure_future(load(network, processes, TORMENT_S + HEALED_S))
+    healed = asyncio.Event()
+    asking = asyncio.ensure_future(load(network, processes, healed))
     await torment(network, seed=1, seconds=TORMENT_S)
+    healed.set()
     operations = await asking
     assert sum(operation.end is not None for operation in operations) > 100, processes.logs()
-    last = max(operation.end for operation in operations if operation.end is not None)
-    assert last > max(o.start for o in operations) - 1.0, "after healing there were no answers"
     verdict = check_linearizable(operations, KeyValue())
     assert verdict, verdict.explanation

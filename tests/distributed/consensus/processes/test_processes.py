@@ -36,7 +36,7 @@ async def group_of(tmp_path: Path) -> AsyncIterator[Callable[[int], Processes]]:
         await processes.close()
 
 
-async def reach(client: RaftClient, processes: Processes, limit_s: float = 20.0) -> None:
+async def reach(client: RaftClient, processes: Processes, limit_s: float = 60.0) -> None:
     """Until the group takes a command."""
     try:
         await client.propose(["put", "reached", 0], timeout=limit_s)
@@ -82,7 +82,7 @@ async def paused(processes: Processes, names: list[str], others: list[str]) -> N
         await processes.start(name)
 
 
-@pytest.mark.timeout(120 if SOAK <= 1 else 600)
+@pytest.mark.timeout(300 if SOAK <= 1 else 600)
 @pytest.mark.parametrize("size", [3, 5] if SOAK > 1 else [3])
 async def test_a_group_whose_members_are_killed_and_paused_stays_linearizable_and_loses_nothing(
     group_of: Callable[[int], Processes], size: int

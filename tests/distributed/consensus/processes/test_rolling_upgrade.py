@@ -17,7 +17,7 @@ from holon_actors.distributed.consensus.machines import KeyValue
 from holon_actors.distributed.consensus.machines.key_value import GetLock, KeyValueStore
 from holon_actors.distributed.consensus.wire.requests import ChangeMembers, Describe, HandOver
 from holon_actors.testing import Operation, check_linearizable, models
-from tests.distributed.consensus.processes.cluster import Processes, free_ports
+from tests.distributed.consensus.processes.cluster import Processes
 from tests.distributed.consensus.processes.load import (
     History,
     read_all,
@@ -26,6 +26,7 @@ from tests.distributed.consensus.processes.load import (
 )
 from tests.distributed.consensus.processes.two_groups import REGISTERS, STORE, Note
 from tests.support.last_release import THIS_VERSION, Release
+from tests.support.ports import free_ports
 from tests.support.waiting import until
 
 FOUNDERS = ("m0", "m1", "m2")

@@ -14,6 +14,7 @@ from holon_actors.distributed.consensus.storage.record_format import (
 from holon_actors.distributed.consensus.storage.record_payloads import body_of, encode_body
 from holon_actors.distributed.consensus.wire.packing import pack_entries, unpack_joined
 from tests.distributed.consensus.storage.kit import entries, record
+from tests.distributed.examples import some_examples
 
 GROUP, SEGMENT, FIRST = 3, 1, 5
 
@@ -34,6 +35,7 @@ def segment(counts: list[int], group: int = GROUP, **values: object) -> tuple[by
     return data + bytes(200), begins
 
 
+@some_examples
 @given(st.lists(st.integers(1, 4), min_size=1, max_size=6))
 def test_records_that_only_add_entries_are_one_run(counts: list[int]) -> None:
     data, begins = segment(counts)
@@ -56,6 +58,7 @@ def test_a_run_ends_before_a_record_that_does_anything_else(values: dict[str, in
     assert (run.offset, run.number, run.last) == (begins[2], 2, FIRST + 2)
 
 
+@some_examples
 @given(st.data())
 def test_a_run_ends_before_a_record_with_a_wrong_bit(draw) -> None:
     data, begins = segment([1, 1, 1])

@@ -29,7 +29,7 @@ def test_entries_of_one_segment_are_one_span():
 
 
 def test_entries_that_do_not_follow_are_refused():
-    with pytest.raises(ValueError, match="10 follows on 8"):
+    with pytest.raises(ValueError, match="10 follows entry 8"):
         state().take(body_of(1, record(2, *entries(10, 1))), 2, 1)
 
 

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.storage.plain_xxh3 import PlainXxh3
+from tests.distributed.examples import some_examples
 
 DATA = random.Random(0).randbytes(1 << 14)
 
@@ -27,6 +28,7 @@ def test_it_is_the_same_for_every_way_to_read_data():
         assert checksum_of(DATA[:size]) == xxhash.xxh3_64_intdigest(DATA[:size]), size
 
 
+@some_examples
 @given(st.lists(st.integers(0, 3000), max_size=6))
 def test_it_does_not_matter_how_the_data_is_cut(sizes):
     ends = [sum(sizes[:count]) % len(DATA) for count in range(1, len(sizes) + 1)]

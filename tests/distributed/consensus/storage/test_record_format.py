@@ -17,6 +17,7 @@ from holon_actors.distributed.consensus.storage.record_format import (
     record_size,
     torn,
 )
+from tests.distributed.examples import some_examples
 
 PAYLOADS = st.one_of(st.binary(max_size=200), st.integers(0, 5000).map(bytes))
 
@@ -30,6 +31,7 @@ def test_a_preamble_tells_version_and_segment():
     assert read_preamble(encode_preamble(7)) == (VERSION, 7)
 
 
+@some_examples
 @given(st.integers(1, 10**9), st.integers(0, HEADER * 8 - 1))
 def test_a_preamble_with_a_wrong_bit_is_none(segment: int, bit: int):
     data = bytearray(encode_preamble(segment))
@@ -43,6 +45,7 @@ def test_other_bytes_are_no_preamble(data):
     assert read_preamble(data) is None
 
 
+@some_examples
 @given(PAYLOADS)
 def test_a_record_takes_whole_grains_and_ends_in_no_zero(payload: bytes):
     data = a_record(payload)
@@ -52,6 +55,7 @@ def test_a_record_takes_whole_grains_and_ends_in_no_zero(payload: bytes):
     assert data[HEADER - 1] != 0
 
 
+@some_examples
 @given(PAYLOADS)
 def test_a_header_tells_what_follows(payload: bytes):
     header = read_header(a_record(payload), 0, 1)
@@ -64,6 +68,7 @@ def test_a_header_of_another_segment_is_none():
     assert read_header(a_record(b"x"), 0, 2) is None
 
 
+@some_examples
 @given(st.integers(0, 2 * HEADER * 8 - 1))
 def test_a_record_with_a_wrong_bit_anywhere_has_no_payload(bit: int):
     data = a_record(b"x")
@@ -76,6 +81,7 @@ def test_a_record_with_a_wrong_bit_anywhere_has_no_payload(bit: int):
     assert damaged is None or read_payload(wrong, 0, damaged, 1) is None
 
 
+@some_examples
 @given(st.integers(4 * 8, HEADER * 8 - 1))  # behind the checksum of the whole
 def test_a_header_with_a_wrong_bit_is_none_and_not_torn(bit: int):
     data = bytearray(a_record(b"x"))
@@ -84,6 +90,7 @@ def test_a_header_with_a_wrong_bit_is_none_and_not_torn(bit: int):
     assert not torn(bytes(data), 0, None)
 
 
+@some_examples
 @given(PAYLOADS, st.data())
 def test_a_wrong_bit_behind_the_header_is_not_taken_for_a_torn_write(payload: bytes, data):
     record = bytearray(encode_preamble(1) + a_record(payload))
@@ -92,6 +99,7 @@ def test_a_wrong_bit_behind_the_header_is_not_taken_for_a_torn_write(payload: by
     assert not torn(bytes(record), HEADER, read_header(record, HEADER, 1))
 
 
+@some_examples
 @given(PAYLOADS, st.data())
 def test_a_write_that_ends_early_is_torn(payload: bytes, data):
     record = encode_preamble(1) + a_record(payload)

@@ -21,6 +21,7 @@ from holon_actors.distributed.consensus.storage.record_payloads import (
 from holon_actors.distributed.consensus.storage.replay import Replay
 from holon_actors.distributed.consensus.wire.packing import pack_entries
 from tests.distributed.consensus.storage.kit import entries, genesis, record
+from tests.distributed.examples import some_examples
 
 
 def take(
@@ -108,15 +109,16 @@ def test_only_the_first_opening_is_the_beginning():
 
 
 def test_a_group_without_a_name_is_refused():
-    with pytest.raises(ValueError, match="group 1, which has not been named"):
+    with pytest.raises(ValueError, match="undeclared group, 1"):
         take_record(Replay(), genesis())
 
 
 def test_a_kind_that_is_not_known_is_refused():
-    with pytest.raises(ValueError, match="no kind 77"):
+    with pytest.raises(ValueError, match="kind 77"):
         Replay().take(77, b"", 1)
 
 
+@some_examples
 @given(st.sampled_from([1, 2, 3, 4]), st.binary(max_size=120))
 def test_a_payload_that_makes_no_sense_is_refused_as_such(kind: int, payload: bytes):
     with suppress(*NONSENSE):

@@ -66,7 +66,7 @@ async def test_pieces_of_all_sizes_stay_in_their_order(snapshots):
 
 async def test_a_snapshot_without_a_byte_is_our_mistake(snapshots):
     writer = snapshots.create(7, 2)
-    with pytest.raises(ValueError, match="without a byte"):
+    with pytest.raises(ValueError, match="is empty"):
         await writer.finish(CONFIGURATION)
     writer.discard()
 
@@ -120,7 +120,7 @@ async def test_what_does_not_match_is_refused_and_gone(snapshots, disk, data):
     with pytest.raises(SnapshotCorrupted, match="size and checksum"):
         await snapshots.accept(META)
     assert disk.names() == []
-    with pytest.raises(SnapshotCorrupted, match="nothing of it"):
+    with pytest.raises(SnapshotCorrupted, match="no data"):
         await snapshots.accept(META)
 
 

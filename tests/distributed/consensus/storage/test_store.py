@@ -94,10 +94,10 @@ async def test_what_was_recovered_is_let_go_with_the_first_append(disk):
 async def test_entries_that_do_not_follow_are_our_mistake(disk):
     log = (await LogStore.open(disk, "a")).log("orders")
     log.append(genesis())
-    with pytest.raises(AssertionError, match="2 follows on 0"):
+    with pytest.raises(AssertionError, match="2 follows 0"):
         log.append(record(2, *entries(2, 1)))
     log.append(record(2, *entries(1, 2)))
-    with pytest.raises(AssertionError, match="2 follows on 2"):
+    with pytest.raises(AssertionError, match="2 follows 2"):
         log.append(record(3, *entries(2, 1)))
     log.append(record(3, *entries(2, 1, term=2), truncate_from=2))
     log.append(record(4, snapshot=SnapshotMeta(9, 1, CONFIGURATION), reset=True))
@@ -304,7 +304,7 @@ async def test_a_value_that_makes_no_sense_is_refused_though_its_checksum_is_rig
     log.append(record(2, *entries(7, 1)))
     monkeypatch.undo()
     await store.close()
-    with pytest.raises(LogCorrupted, match="7 follows on 0"):
+    with pytest.raises(LogCorrupted, match="7 follows entry 0"):
         await LogStore.open(disk, "a")
 
 

@@ -16,12 +16,15 @@ from holon_actors.distributed.consensus.wire.packing import (
     unpack_entries,
     unpack_joined,
 )
+from tests.distributed.examples import some_examples
+from tests.support.soak import SOAK
 
 RUNS = st.lists(
     st.tuples(st.integers(0, 3), st.sampled_from(EntryKind), st.binary(max_size=20)), max_size=12
 )
 
 
+@some_examples
 @given(st.integers(1, 2**62), st.integers(0, 2**60), RUNS)
 def test_what_is_packed_is_unpacked(first: int, term: int, runs):
     entries = []
@@ -33,6 +36,7 @@ def test_what_is_packed_is_unpacked(first: int, term: int, runs):
     assert all(type(entry) is Entry for entry in unpacked)
 
 
+@some_examples
 @given(st.lists(RUNS.filter(bool), min_size=1, max_size=5))
 def test_joined_blobs_are_unpacked_as_one(parts):
     blobs, entries = [], []
@@ -51,7 +55,7 @@ def test_joined_blobs_are_unpacked_as_one(parts):
 @pytest.mark.parametrize("second", [Entry(7, 1, 0, b"y"), Entry(5, 1, 0, b"y")])
 def test_joined_blobs_that_do_not_follow_on_each_other_are_refused(second: Entry):
     blobs = [pack_entries([Entry(5, 1, 0, b"x")]), pack_entries([second])]
-    with pytest.raises(MalformedEntries, match="behind 5"):
+    with pytest.raises(MalformedEntries, match="not follow 5"):
         unpack_joined(join_blobs(blobs))
 
 
@@ -101,6 +105,7 @@ def test_other_values_are_refused(values):
         unpack_entries(msgpack.packb(values))
 
 
+@some_examples
 @given(st.binary(max_size=40))
 def test_bytes_are_entries_or_refused(blob: bytes):
     try:
@@ -112,6 +117,7 @@ def test_bytes_are_entries_or_refused(blob: bytes):
     )
 
 
+@some_examples
 @given(st.data())
 def test_a_blob_that_was_changed_is_entries_or_refused(data):
     entries = [Entry(index, 1 + index // 3, index % 2, b"abc") for index in range(1, 7)]
@@ -126,7 +132,8 @@ def test_a_blob_that_was_changed_is_entries_or_refused(data):
 
 
 def test_very_many_runs_cost_no_more_than_very_many_entries():
-    entries = [Entry(index, 1, index % 2, b"") for index in range(1, 200_001)]
+    count = 200_000 if SOAK else 20_000
+    entries = [Entry(index, 1, index % 2, b"") for index in range(1, count + 1)]
     assert unpack_entries(pack_entries(entries)) == tuple(entries)
 
 

@@ -26,6 +26,7 @@ from holon_actors.distributed.consensus.wire.peer_messages import (
     encode,
     unpack,
 )
+from tests.distributed.examples import some_examples
 
 NUMBERS = st.integers(0, 2**63 - 1)
 NAMES = st.sampled_from(["a", "b", "long-name"])
@@ -77,6 +78,7 @@ def messages(cls: type[Any]) -> st.SearchStrategy[Any]:
 
 @pytest.mark.parametrize("cls", CLASSES)
 def test_every_message_comes_out_as_it_went_in(cls: type[Any]) -> None:
+    @some_examples
     @given(messages(cls))
     def check(sent: Any) -> None:
         fields = unpack(loads(dumps(encode(1, sent, Blobs()))))
@@ -93,12 +95,14 @@ JUNK = st.recursive(
 )
 
 
+@some_examples
 @given(JUNK, JUNK)
 def test_junk_is_refused_and_nothing_else_is_raised(kind: Any, fields: Any) -> None:
     with pytest.raises(MalformedMessage):
         decode([1, kind, fields], Blobs())
 
 
+@some_examples
 @given(st.binary(max_size=40))
 def test_bytes_that_are_no_message_are_refused(data: bytes) -> None:
     for received in (data, SnapshotPart(data, memoryview(b""))):
@@ -106,6 +110,7 @@ def test_bytes_that_are_no_message_are_refused(data: bytes) -> None:
             decode(unpack(received), Blobs())
 
 
+@some_examples
 @given(st.sampled_from(CLASSES), st.data())
 def test_a_message_with_one_wrong_field_is_refused_or_read(cls: type[Any], data: Any) -> None:
     fields = unpack(encode(1, data.draw(messages(cls)), Blobs()))
@@ -258,5 +263,5 @@ def test_a_kind_of_message_goes_only_to_who_knows_it() -> None:
 def test_a_message_without_a_needed_field_is_refused() -> None:
     fields = unpack(encode(1, core.VoteReply("a", "b", 3, True), Blobs()))
     assert decode(fields[:6], Blobs()) == core.VoteReply("a", "b", 3, True)
-    with pytest.raises(MalformedMessage, match="without some"):
+    with pytest.raises(MalformedMessage, match="required fields"):
         decode(fields[:5], Blobs())

@@ -25,7 +25,7 @@ _GOOD = (
     requests.WaitingRead(1.5, b"", 1),
     requests.Withdraw(1),
     requests.Describe(),
-    requests.ChangeMembers({"d": "tcp://127.0.0.1:7504"}, {}, ["c"], [], ["a"]),
+    requests.ChangeMembers({"d": "tcp://127.0.0.1:1"}, {}, ["c"], [], ["a"]),
     requests.HandOver("b"),
     requests.TakeSnapshot(),
     requests.ReadLog(10),

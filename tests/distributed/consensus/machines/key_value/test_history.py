@@ -4,6 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.machines.key_value.history import ChangeHistory, Past
+from tests.distributed.examples import some_examples
 
 
 def put(revision, value=b"v"):
@@ -41,6 +42,7 @@ def test_a_revision_that_is_kept_in_part_counts_as_forgotten():
     assert revisions(history, 1) == []
 
 
+@some_examples
 @given(st.integers(1, 5), st.lists(st.integers(1, 3), max_size=30))
 def test_a_copy_goes_on_as_the_original(kept, steps):
     history, revision = ChangeHistory(kept, 1_000), 0

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.machines.key_value import key_index
 from holon_actors.distributed.consensus.machines.key_value.key_index import KeyIndex
+from tests.distributed.examples import some_examples
 
 KEYS = st.text("ab\U0001f600", min_size=1, max_size=3)
 FEW = st.sampled_from([0, 2, key_index._FEW])
@@ -25,6 +26,7 @@ def filled(steps):
     return present, index
 
 
+@some_examples
 @given(STEPS, STEPS, st.one_of(st.just(""), KEYS), st.one_of(st.just(""), KEYS), FEW)
 def test_a_range_is_what_sorting_all_keys_gives(steps, more, prefix, after, few):
     with mock.patch.object(key_index, "_FEW", few):

@@ -31,6 +31,7 @@ from holon_actors.distributed.consensus.machines.key_value import (
     RevokeLease,
     Transaction,
 )
+from tests.support.soak import runs
 
 KEYS = st.sampled_from(["a", "ab", "b", "b/c", "z"])
 VALUES = st.one_of(st.integers(0, 2), st.sampled_from(["x", [1], {"k": "v"}]))
@@ -255,7 +256,7 @@ class Replicas(RuleBasedStateMachine):
 
 TestReplicas = Replicas.TestCase
 TestReplicas.settings = settings(
-    max_examples=60,
+    max_examples=runs(60, quick=15),
     stateful_step_count=30,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],

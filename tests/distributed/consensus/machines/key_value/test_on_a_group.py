@@ -12,7 +12,7 @@ from holon_actors.distributed.consensus import NoLeader, OutcomeUnknown, RaftGro
 from holon_actors.distributed.consensus.machines import KeyValue
 from holon_actors.distributed.consensus.machines.key_value import GetLease, GrantLease, KeepLease
 from holon_actors.testing import FaultPlan, Simulation, eventually, explore
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 
 MEMBERS = {name: f"sim://{name}" for name in "abc"}
 SEEDS = range(runs(3, quick=1))
@@ -136,7 +136,7 @@ def test_a_lease_lives_also_when_it_comes_from_a_member_that_has_just_started(se
         await cluster.leader()
         name = next(each for each in MEMBERS if not cluster.groups[each].status().leads)
         sim.crash(name)
-        await asyncio.sleep(100.0)
+        await asyncio.sleep(100.0 if SOAK else 20.0)
         del cluster.groups[name]
         sim.restart(name)
         await eventually(lambda: name in cluster.groups, every=0.001)
@@ -206,4 +206,9 @@ def test_watches_and_locks_hold_under_any_mix_of_faults(seed):
         assert tokens[-3:]
         assert tokens == sorted(set(tokens))
 
-    explore(scenario, seeds=range(seed * 3, seed * 3 + 3), faults=FaultPlan.swarm(), shrink_s=0.0)
+    explore(
+        scenario,
+        seeds=range(seed * 3, seed * 3 + (3 if SOAK else 1)),
+        faults=FaultPlan.swarm(),
+        shrink_s=0.0,
+    )

@@ -20,6 +20,7 @@ from holon_actors.distributed.consensus.machines.key_value import (
 )
 from holon_actors.distributed.consensus.machines.key_value.machine import _HANDLERS
 from holon_actors.distributed.consensus.machines.key_value.reading import _READERS
+from tests.distributed.examples import some_examples
 
 PLAIN = st.one_of(
     st.none(), st.booleans(), st.integers(), st.floats(), st.text(max_size=4), st.binary(max_size=4)
@@ -53,6 +54,7 @@ def refusal_of(verb, value):
     return None
 
 
+@some_examples
 @given(st.lists(anything_of(_HANDLERS), max_size=6))
 def test_any_command_is_done_or_refused_without_a_change(commands):
     kv = KeyValue()
@@ -65,6 +67,7 @@ def test_any_command_is_done_or_refused_without_a_change(commands):
             assert dumps(kv.snapshot()) == before
 
 
+@some_examples
 @given(anything_of(_READERS))
 def test_any_query_is_answered_or_refused_and_changes_nothing(query):
     kv = KeyValue()

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from holon_actors.distributed.consensus.machines import KeyValue
 from holon_actors.distributed.consensus.machines.key_value import CompareAndSet, Put
+from tests.distributed.examples import some_examples
 
 SIMPLE = st.one_of(
     st.none(), st.booleans(), st.integers(), st.floats(allow_nan=False), st.text(), st.binary()
@@ -24,6 +25,7 @@ VALUES = st.recursive(
 )
 
 
+@some_examples
 @given(VALUES)
 def test_a_value_that_was_read_has_the_bytes_that_it_was_stored_as(value):
     packed = dumps(value)
