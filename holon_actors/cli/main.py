@@ -104,8 +104,11 @@ class HolonGroup(click.Group):
     ) -> None:
         # The base class would import every command to get its help line.
         width = max(map(len, COMMANDS))  # the same in all sections
+        # Scripts read the commands from one "Commands:" section, so the titles have no colon.
+        formatter.write("\nCommands:\n")
         for title, commands in TOPICS.items():
-            with formatter.section(title):
+            formatter.write(f"\n{title}\n")
+            with formatter.indentation():
                 formatter.write_dl([(name.ljust(width), line) for name, line in commands.items()])
 
     def main(
@@ -193,8 +196,8 @@ def _show_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool)
 def cli(ctx: click.Context) -> None:
     """Run, serve and distribute Python functions as flows on supervised actors.
 
-    Exit codes: 0 success; 1 a flow or test failed; 2 usage error or invalid input; 3 file or flow
-    not found, not loadable or ambiguous; 4 unreachable; 124 timeout; 130 interrupted.
+    Exit codes: 0 success, 1 a flow or test failed, 2 usage error or invalid input, 3 file or flow
+    not found, not loadable or ambiguous, 4 unreachable, 124 timeout, 130 interrupted.
     """
     if ctx.invoked_subcommand is None:
         click.echo(ctx.get_help(), err=True)

@@ -29,7 +29,8 @@ def test_help_lists_every_command(holon):
 
 
 def test_help_groups_the_commands_by_topic(holon):
-    sections = dict(re.findall(r"^(\S.*):\n((?:  .*\n)+)", holon("--help").out, re.MULTILINE))
+    listed = holon("--help").out.split("\nCommands:\n")[1]
+    sections = dict(re.findall(r"^(\S.*[^:\n])\n((?:  .*\n)+)", listed, re.MULTILINE))
     for title, commands in TOPICS.items():
         assert [line.split()[0] for line in sections[title].splitlines()] == list(commands)
     assert sum(map(len, TOPICS.values())) == len(COMMANDS)
@@ -85,7 +86,7 @@ def test_without_a_command_the_help_goes_to_stderr(holon):
     ended = holon()
     assert ended.code == 2
     assert ended.out == ""
-    assert "Run and test flows:" in ended.err
+    assert "Commands:" in ended.err
 
 
 def test_a_group_of_commands_without_one_shows_its_help_on_stderr(holon):
