@@ -56,7 +56,8 @@ def describe(value: Any, depth: int = 0) -> str:
 def _composite(value: Any, depth: int) -> str:
     name = type(value).__name__
     if dataclasses.is_dataclass(value):
-        fields = dataclasses.fields(value)
+        # An untraced field, such as a node's version, would change the fingerprints of runs.
+        fields = [f for f in dataclasses.fields(value) if f.metadata.get("traced", True)]
         if len(fields) == 1:
             return f"{name}({describe(getattr(value, fields[0].name), depth)})"
         shown = (f"{f.name}={describe(getattr(value, f.name, '?'), depth)}" for f in fields)

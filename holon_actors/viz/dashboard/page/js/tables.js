@@ -149,6 +149,7 @@ export function showNodes(container, members, links) {
     return [
       member.name,
       member.address,
+      member.version ?? "unknown", // 0.1.0 does not report its version
       tag(member.state, member.state === "alive"),
       ...traffic(link),
     ];
@@ -157,6 +158,7 @@ export function showNodes(container, members, links) {
     rows.push([
       link.peer ?? "",
       link.endpoint,
+      "",
       tag(link.state, link.state === "up"),
       ...traffic(link),
     ]);
@@ -164,6 +166,7 @@ export function showNodes(container, members, links) {
   const columns = [
     ["Node"],
     ["Address"],
+    ["Version"],
     ["State"],
     ["Silent for", true],
     ["Unacknowledged", true],
