@@ -40,7 +40,7 @@ class UnknownKey:
     def __str__(self) -> str:
         hint = f"; did you mean {self.meant!r}?" if self.meant else ""
         effect = "is not validated" if self.kept else "is ignored"
-        return f"the input's {self.path} {effect}, as no field has this name{hint}"
+        return f"the input's {self.path} {effect}, because no field has this name{hint}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,11 +3,12 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from holon_actors.flows._cache import MISSING, Cache, key_of
+from tests.support.soak import runs
 
 SIZE, TTL = 3, 5
 
@@ -47,6 +48,7 @@ class CacheAgainstAList(RuleBasedStateMachine):
 
 
 TestCache = CacheAgainstAList.TestCase
+TestCache.settings = settings(max_examples=runs(100, quick=15))
 
 plain = st.recursive(
     st.one_of(st.integers(), st.text(), st.booleans(), st.none()),
@@ -55,6 +57,7 @@ plain = st.recursive(
 )
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(plain, plain)
 def test_keys_are_equal_just_when_inputs_are_the_same(a: object, b: object) -> None:
     assert (key_of(a) == key_of(b)) == (repr(a) == repr(b) or (a == b and same_types(a, b)))

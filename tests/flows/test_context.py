@@ -5,10 +5,11 @@ import pickle
 from collections.abc import Mapping
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.flows import context, current_context
+from tests.support.soak import runs
 
 values = st.dictionaries(st.sampled_from("abcd"), st.integers())
 
@@ -40,6 +41,7 @@ def test_the_context_is_current_within_its_block_only() -> None:
     assert current_context() == {}
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(values, values)
 def test_nested_contexts_merge_and_the_inner_one_wins(
     outer: dict[str, int], inner: dict[str, int]
@@ -50,6 +52,7 @@ def test_nested_contexts_merge_and_the_inner_one_wins(
         assert current_context() == outer
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(values)
 def test_a_context_pickles(held: dict[str, int]) -> None:
     assert pickle.loads(pickle.dumps(context(**held))) == held

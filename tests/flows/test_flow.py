@@ -6,12 +6,13 @@ import pickle
 
 import cloudpickle
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import AsyncFlow, Flow, SyncFlow, flow
+from tests.support.soak import runs
 
 
 @flow
@@ -197,6 +198,7 @@ functions = st.sampled_from(
 )
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(f=functions, g=functions, h=functions, x=st.integers())
 def test_composition_is_associative_in_result_and_structure(
     f: Flow[int, int], g: Flow[int, int], h: Flow[int, int], x: int
@@ -206,6 +208,7 @@ def test_composition_is_associative_in_result_and_structure(
     assert left.graph() == right.graph() == f.pipe(g, h).graph()
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(f=functions, x=st.integers())
 def test_identity_changes_nothing(f: Flow[int, int], x: int) -> None:
     assert (flows.identity | f)(x) == f(x) == (f | flows.identity)(x)
@@ -213,6 +216,7 @@ def test_identity_changes_nothing(f: Flow[int, int], x: int) -> None:
     assert flows.pipe() is flows.identity
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(f=functions, g=functions, items=st.lists(st.integers()))
 def test_map_of_a_pipe_is_the_pipe_of_maps(
     f: Flow[int, int], g: Flow[int, int], items: list[int]

@@ -4,11 +4,12 @@ import json
 from typing import Any, NoReturn
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.flows import Flow, FlowEdge, FlowGraph, flow
+from tests.support.soak import runs
 
 
 @flow(tags=("boom",))
@@ -44,6 +45,7 @@ compositions = st.recursive(
 )  # fmt: skip
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(compositions)
 def test_inspecting_any_composition_runs_no_user_code(made: Flow[Any, Any]) -> None:
     graph = made.graph()

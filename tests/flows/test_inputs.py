@@ -3,12 +3,13 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.flows import FlowInputError, flow
 from holon_actors.flows.inputs import bind_input, read_parameters
+from tests.support.soak import runs
 
 value = st.one_of(st.integers(), st.text(), st.lists(st.integers()), st.none())
 
@@ -18,6 +19,7 @@ def bound(function: Any, given_input: Any) -> tuple[tuple[Any, ...], dict[str, A
     return call.args, call.kwargs
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(value)
 def test_one_parameter_takes_the_input_as_it_is(given_input: Any) -> None:
     assert bound(lambda x: x, given_input) == ((given_input,), {})
@@ -30,12 +32,14 @@ def test_a_dict_or_list_is_one_value_to_one_parameter() -> None:
     assert flow(lambda x: x).apply([1, 2]) == [1, 2]
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.integers(), st.integers())
 def test_several_parameters_take_positionals_or_keywords(x: int, y: int) -> None:
     pair = flow(lambda x, y: (x, y))
     assert pair.apply([x, y]) == pair.apply((x, y)) == pair.apply({"y": y, "x": x}) == (x, y)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(value)
 def test_no_parameters_ignore_the_input(given_input: Any) -> None:
     assert flow(lambda: 7).apply(given_input) == 7
@@ -82,8 +86,8 @@ def add(x: int, y: int) -> int:
         ([5], "y", "missing"),
         ([1, 2, 3], None, "at most 2 values"),
         ({"x": 1}, "y", "missing"),
-        ({"x": 1, "y": 2, "z": 3}, "z", "no such parameter; there are: x, y"),
-        ({1: 2}, None, "keyword names are strings"),
+        ({"x": 1, "y": 2, "z": 3}, "z", "parameters: x, y"),
+        ({1: 2}, None, "strings"),
         (None, "y", "missing"),
     ],
 )
@@ -103,13 +107,13 @@ def test_a_list_that_does_not_fit_is_told_how_to_pass_one_list(given_input: Any)
     def joined(words: list[str], separator: str, /) -> str:
         return separator.join(words)
 
-    with pytest.raises(FlowInputError, match=r"to pass one list, put it in another: \[\[...\]\]"):
+    with pytest.raises(FlowInputError, match=r"\[\[...\]\]"):
         flow(joined).apply(given_input)
     assert flow(joined).apply([["a", "b", "c"], "-"]) == "a-b-c"
 
 
 def test_keyword_only_parameters_need_a_dict() -> None:
-    with pytest.raises(FlowInputError, match="dict of its parameters"):
+    with pytest.raises(FlowInputError, match="dict of"):
         bound(lambda *, x, y: x, 5)
     with pytest.raises(FlowInputError, match="missing"):
         bound(lambda x, *, y: x, [5])

@@ -90,7 +90,8 @@ def test_a_key_that_no_field_takes_is_found_with_the_field_that_was_meant(
 
 def test_an_unknown_key_is_told_in_a_sentence() -> None:
     assert str(UnknownKey("$.quantitty", "quantity")) == (
-        "the input's $.quantitty is ignored, as no field has this name; was 'quantity' meant?"
+        "the input's $.quantitty is ignored, because no field has this name; "
+        "did you mean 'quantity'?"
     )
 
 

@@ -109,7 +109,7 @@ def test_a_missing_file_is_its_own_error(where: str) -> None:
 
 
 def test_a_folder_is_not_a_file(tmp_path: Path) -> None:
-    with pytest.raises(FlowFileNotFound, match="is a folder"):
+    with pytest.raises(FlowFileNotFound, match="directory"):
         load_flow(f"{tmp_path}/")
 
 
@@ -119,7 +119,7 @@ def test_a_folder_without_a_slash_is_not_a_module(
     monkeypatch.chdir(tmp_path)
     (tmp_path / "my flows").mkdir()
     for where in (".", "my flows"):
-        with pytest.raises(FlowFileNotFound, match="is a folder"):
+        with pytest.raises(FlowFileNotFound, match="directory"):
             load_flow(where)
 
 

@@ -58,7 +58,7 @@ def test_importing_flows_imports_nothing_heavy() -> None:
     assert loaded.isdisjoint({"pydantic", "asyncio", "cloudpickle", "random", "logging", "pathlib"})
 
 
-def test_the_example_of_the_contract_works() -> None:
+def test_flows_compose_and_run_with_the_exported_names_alone() -> None:
     @flow
     def add(x: int, y: int) -> int:
         return x + y

@@ -5,12 +5,13 @@ from dataclasses import dataclass
 from typing import Annotated, Any, TypedDict
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel, Field
 
 from holon_actors import flows
 from holon_actors.flows import FlowInputError, coerce_input, flow
+from tests.support.soak import runs
 
 
 class Order(BaseModel):
@@ -128,6 +129,7 @@ def test_structured_hints_are_understood() -> None:
     )
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.integers(), st.integers())
 def test_input_that_fits_is_left_as_it_is(x: int, y: int) -> None:
     assert run(add, (x, y)) == add(x, y)

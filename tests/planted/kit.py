@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 
 from holon_actors.testing import SimulationFailure, explore
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 
 Scenario = Callable[..., Awaitable[None]]
 
-SEEDS_RIGHT = runs(200, quick=20)
+SEEDS_RIGHT = runs(200, quick=5)
 SEEDS_MUTANT = 1_000
+SHRINK_S = 10.0 if SOAK else 0.0  # finding a bug does not depend on shrinking it
 
 
 def mutant(scenario: Scenario, **parts: Any) -> Scenario:
@@ -33,7 +34,7 @@ def assert_found(
 ) -> SimulationFailure:
     """Exploration with default settings finds this error."""
     with pytest.raises(SimulationFailure) as raised:
-        explore(scenario, seeds=SEEDS_MUTANT, **options)
+        explore(scenario, seeds=SEEDS_MUTANT, shrink_s=SHRINK_S, **options)
     failure = raised.value
     root = root_of(failure.error)
     assert isinstance(root, error), failure

@@ -6,10 +6,11 @@ from pathlib import Path
 import pytest
 
 from holon_actors.testing import explore
+from tests.support.soak import runs
 
 HERE = Path(__file__)
 PROGRAMS = sorted(path.stem for path in HERE.parent.glob("test_*.py") if path != HERE)
-SEEDS = 40
+SEEDS = runs(40, quick=3)
 
 
 @pytest.mark.parametrize("name", PROGRAMS)

@@ -1,10 +1,11 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.runtime.planner import CompletionRate
+from tests.support.soak import runs
 
 
 def test_before_anything_has_finished_the_wait_is_a_second() -> None:
@@ -26,6 +27,7 @@ def test_a_stall_makes_the_wait_longer() -> None:
     assert rate.retry_after_s(1000, 40.0) > 5 * rate.retry_after_s(1000, 10.0)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(
     st.lists(st.tuples(st.floats(0, 100), st.integers(1, 1000)), max_size=50),
     st.integers(0, 10**9),

@@ -42,7 +42,7 @@ async def test_the_end_of_a_worker_is_noticed_though_a_child_holds_its_link(
 ) -> None:
     async with Engine(isolation="process") as engine:
         with pytest.raises(WorkerCrashed):
-            await asyncio.wait_for(engine.execute(fork_and_die, str(tmp_path / "child")), 20)
+            await asyncio.wait_for(engine.execute(fork_and_die, str(tmp_path / "child")), 30)
     child = int((tmp_path / "child").read_text())
     await until(lambda: _is_gone(child))
 

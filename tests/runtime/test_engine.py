@@ -32,6 +32,7 @@ from holon_actors.runtime import (
 )
 from holon_actors.runtime._usage import ProcessTree
 from holon_actors.runtime.resources import Usage
+from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import (
     REQUEST,
     add,
@@ -42,6 +43,7 @@ from tests.runtime.sample_flows import (
     user,
     where,
 )
+from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
 
 Until = Callable[[Callable[[], object]], Awaitable[None]]
@@ -76,14 +78,14 @@ async def test_execute_runs_an_async_flow_wherever_it_can_wait(isolation: Any) -
         assert await engine.execute(add_async, (5, 3), isolation=isolation) == 8
 
 
-async def test_the_example_of_the_contract_runs() -> None:
+async def test_an_engine_with_limits_and_retries_runs_and_traces_a_flow() -> None:
     async with Engine(
         max_concurrency=4,
         resource_limits=ResourceLimits(cpu=0.8, memory="64GB"),
         error_recovery=ErrorRecovery(max_retries=3, backoff="exponential"),
     ) as engine:
         assert await engine.execute(add, (5, 3)) == 8
-        execution = engine.submit(add, {"x": 5, "y": 3}, timeout=5.0, priority="high", trace=True)
+        execution = engine.submit(add, {"x": 5, "y": 3}, timeout=30, priority="high", trace=True)
         assert await execution == 8
         assert [span.name for span in execution.trace or ()] == ["add"]
         assert execution.status == "succeeded"
@@ -250,7 +252,7 @@ async def test_a_burst_into_an_idle_engine_may_fill_slots_and_queue() -> None:
 
 @pytest.mark.parametrize("isolation", ["loop", "thread", "process"])
 async def test_a_timeout_frees_the_caller(isolation: Any) -> None:
-    gate = Gate()
+    gate, clock = Gate(), LoopClock()
 
     async def wait_forever(_: Any) -> None:
         await asyncio.Event().wait()
@@ -261,8 +263,12 @@ async def test_a_timeout_frees_the_caller(isolation: Any) -> None:
         "process": flow(lambda _: __import__("time").sleep(3600)),
     }[isolation]
     async with Engine() as engine:
-        execution = engine.submit(stuck, isolation=isolation, timeout=0.05)
-        with pytest.raises(ExecutionTimeout, match=r"within 0.05 s"):
+        execution = engine.submit(stuck, isolation=isolation, timeout=HOUR_S)
+        await until(lambda: execution.status == "running")
+        if isolation == "thread":
+            await until(gate.entered.is_set)
+        clock.skip(HOUR_S)
+        with pytest.raises(ExecutionTimeout, match="3600 s"):
             await execution
         assert execution.status == ("abandoned" if isolation == "thread" else "timed-out")
         assert engine.stats().timed_out == 1
@@ -271,16 +277,14 @@ async def test_a_timeout_frees_the_caller(isolation: Any) -> None:
 
 
 async def test_a_timeout_is_checked_after_an_inline_flow() -> None:
+    clock = LoopClock()
     async with Engine() as engine:
-        loop = asyncio.get_running_loop()
-        end = loop.time() + 0.01
 
         @flow
         def busy(_: Any) -> None:
-            while loop.time() < end:
-                pass
+            clock.skip(HOUR_S)
 
-        execution = engine.submit(busy, isolation="inline", timeout=0.001)
+        execution = engine.submit(busy, isolation="inline", timeout=HOUR_S)
         with pytest.raises(ExecutionTimeout):
             await execution
         assert execution.status == "timed-out"
@@ -372,7 +376,13 @@ async def test_work_behind_an_abandoned_thread_runs_elsewhere() -> None:
         await stuck
 
 
-async def test_a_rate_limit_delays_starts() -> None:
+def test_a_rate_limit_delays_starts() -> None:
+    started = run_virtual(_starts_under_a_rate_limit())
+    # Three more tokens at one per 10 ms.
+    assert started[4] - started[0] > 0.025
+
+
+async def _starts_under_a_rate_limit() -> list[float]:
     started: list[float] = []
     loop = asyncio.get_running_loop()
     note = flow(lambda _: started.append(loop.time()), name="note")
@@ -382,8 +392,7 @@ async def test_a_rate_limit_delays_starts() -> None:
         await executions[1]
         assert engine.stats().waiting_for_rate == 3
         await asyncio.gather(*executions)
-    # Three more tokens at one per 10 ms.
-    assert started[4] - started[0] > 0.025
+    return started
 
 
 async def test_nothing_new_starts_while_the_process_tree_is_over_its_limits(

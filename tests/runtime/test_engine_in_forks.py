@@ -33,7 +33,7 @@ async def test_every_call_in_a_forked_process_fails_at_once_and_names_the_fork()
     async with Engine(name="web") as engine:
         for verb, use in USES.items():
             text = in_fork(lambda use=use: use(engine))  # type: ignore[misc]
-            assert f"SystemNotRunning: web was made in process {os.getpid()}, and" in text, verb
+            assert f"SystemNotRunning: web was created in process {os.getpid()}" in text, verb
         error = KeyError()
         assert in_fork(lambda: asyncio.run(engine.__aexit__(KeyError, error, None))) == "None"
         assert await engine.execute(add, (1, 2)) == 3

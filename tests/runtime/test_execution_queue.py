@@ -2,10 +2,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.runtime.execution_queue import ExecutionQueue
+from tests.support.soak import runs
 
 
 @dataclass(eq=False)
@@ -22,6 +23,7 @@ def drain(queue: ExecutionQueue[Job]) -> list[Job]:
     return jobs
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.lists(st.integers(-3, 3), max_size=50))
 def test_jobs_that_came_together_leave_by_level_then_by_arrival(levels: list[int]) -> None:
     queue: ExecutionQueue[Job] = ExecutionQueue(ageing_s=1.0)
@@ -31,6 +33,7 @@ def test_jobs_that_came_together_leave_by_level_then_by_arrival(levels: list[int
     assert drain(queue) == sorted(jobs, key=lambda job: -job.level)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.integers(0, 100), st.integers(1, 200))
 def test_urgent_jobs_delay_a_low_one_for_a_limited_time(lead: int, stream: int) -> None:
     queue: ExecutionQueue[Job] = ExecutionQueue(ageing_s=1.0)
@@ -43,6 +46,7 @@ def test_urgent_jobs_delay_a_low_one_for_a_limited_time(lead: int, stream: int) 
     assert served.index(low) <= 3
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.data())
 def test_the_length_is_always_the_number_of_waiting_jobs(data: st.DataObject) -> None:
     queue: ExecutionQueue[Job] = ExecutionQueue(ageing_s=1.0)

@@ -1,9 +1,10 @@
 from __future__ import annotations
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.runtime.executor_pool import ExecutorPool
+from tests.support.soak import runs
 
 
 def test_a_lease_goes_to_the_executor_that_used_its_isolation_last() -> None:
@@ -50,6 +51,7 @@ def test_a_removed_executor_returns_its_lease_once() -> None:
     assert not executor_pool.finished("a", "1")
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.data())
 def test_an_executor_has_one_lease_at_a_time(data: st.DataObject) -> None:
     executor_pool: ExecutorPool[int, int] = ExecutorPool()

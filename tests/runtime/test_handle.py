@@ -16,7 +16,7 @@ async def test_a_thread_submits_and_blocks_for_the_result() -> None:
     async with Engine() as engine:
 
         def elsewhere() -> int:
-            return engine.submit_threadsafe(add, (5, 3), timeout=20.0).result()
+            return engine.submit_threadsafe(add, (5, 3), timeout=30.0).result()
 
         assert await asyncio.to_thread(elsewhere) == 8
 
@@ -38,7 +38,7 @@ async def test_errors_of_flow_and_submission_are_raised_by_result() -> None:
 async def test_blocking_on_the_engines_own_loop_is_refused() -> None:
     async with Engine() as engine:
         handle = engine.submit_threadsafe(add, (5, 3))
-        with pytest.raises(WrongThread, match="blocking"):
+        with pytest.raises(WrongThread, match="block"):
             handle.result()
         assert await asyncio.wrap_future(handle) == 8
         assert handle.result() == 8

@@ -4,16 +4,18 @@ from collections import deque
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.runtime.leases import LeaseNotHeld, LeaseTable, SlotLease
+from tests.support.soak import runs
 
 
 def grant(table: LeaseTable[str]) -> SlotLease[str]:
     return table.grant("thread", deque(["job"]), 0.0)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.integers(1, 4), st.data())
 def test_every_lease_is_released_exactly_once(limit: int, data: st.DataObject) -> None:
     table: LeaseTable[str] = LeaseTable(limit)

@@ -63,4 +63,4 @@ def test_plain_pickle_finds_what_a_script_defines(tmp_path: Path, how: tuple[str
 def test_a_script_that_cannot_run_twice_is_told_what_to_do(tmp_path: Path) -> None:
     done = run(tmp_path, f"{SCRIPT}\nasyncio.run(main())\n", "jobs/script.py")
     assert "PicklingError" in done.stderr
-    assert "only if it starts its work below `if __name__ ==" in done.stderr
+    assert "`if __name__ ==" in done.stderr

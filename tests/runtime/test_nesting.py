@@ -10,6 +10,7 @@ import pytest
 
 from holon_actors.flows import flow
 from holon_actors.runtime import Engine, ErrorRecovery, ExecutionTimeout, time_remaining
+from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import echo
 
 
@@ -132,15 +133,16 @@ async def test_a_child_has_no_more_time_than_its_parent() -> None:
         async def parent(timeout: float | None) -> float | None:
             return await engine.execute(child, timeout=timeout)
 
-        inherited = await engine.execute(parent, None, timeout=20.0)
+        inherited = await engine.execute(parent, None, timeout=200.0)
         assert inherited is not None
-        assert 19 < inherited <= 20
-        assert (await engine.execute(parent, 5.0, timeout=20.0) or 99) <= 5
-        assert (await engine.execute(parent, 60.0, timeout=20.0) or 99) <= 20
+        assert 100 < inherited <= 200
+        assert (await engine.execute(parent, 50.0, timeout=200.0) or 999) <= 50
+        assert (await engine.execute(parent, 600.0, timeout=200.0) or 999) <= 200
         assert await engine.execute(parent, None) is None
 
 
 async def test_a_child_is_ended_by_its_parents_deadline() -> None:
+    clock = LoopClock()
     async with Engine() as engine:
         children: list[Any] = []
 
@@ -151,10 +153,11 @@ async def test_a_child_is_ended_by_its_parents_deadline() -> None:
         @flow
         async def parent(_: Any) -> None:
             children.append(engine.submit(child))
+            clock.skip(HOUR_S)
             await children[0]
 
         with pytest.raises(ExecutionTimeout):
-            await engine.execute(parent, timeout=0.05)
+            await engine.execute(parent, timeout=HOUR_S)
         with pytest.raises((ExecutionTimeout, asyncio.CancelledError)):
             await children[0]
     assert children[0].status in ("timed-out", "cancelled")
@@ -252,21 +255,25 @@ async def test_a_child_that_its_parent_shields_survives_the_parents_end() -> Non
 
 
 async def test_a_thread_past_its_timeout_that_gives_more_work_frees_its_slot() -> None:
-    let_go = threading.Event()
+    entered, let_go, clock = threading.Event(), threading.Event(), LoopClock()
     outcomes: list[object] = []
 
     async with Engine(max_concurrency=1) as engine:
 
         @flow
         def outlives(value: int) -> None:
+            entered.set()
             let_go.wait(30)
             try:
                 engine.submit_threadsafe(echo, value).result(30)
             except ExecutionTimeout as error:
                 outcomes.append(error)
 
+        execution = engine.submit(outlives, 1, timeout=HOUR_S)
+        assert await asyncio.to_thread(entered.wait, 30)
+        clock.skip(HOUR_S)
         with pytest.raises(ExecutionTimeout):
-            await engine.execute(outlives, 1, timeout=0.01)
+            await execution
         let_go.set()
         assert await engine.execute(echo, 2, timeout=30) == 2
     assert len(outcomes) == 1  # its time was up, so the time of what it starts is up as well

@@ -10,6 +10,7 @@ import pytest
 from holon_actors import flow
 from holon_actors.runtime import Engine, ErrorRecovery, ExecutionTimeout, outside_waits
 from holon_actors.runtime.outside_waits import without_slot
+from tests.runtime.patience import HOUR_S, LoopClock
 from tests.support.waiting import until
 
 
@@ -94,9 +95,12 @@ async def test_a_flow_whose_time_is_over_cleans_up_without_waiting_for_a_slot() 
         slot_is_taken.set()
         await gate.wait()
 
+    clock = LoopClock()
     async with Engine(max_concurrency=1) as engine:
-        asking = engine.submit(ask, timeout=0.05)
+        asking = engine.submit(ask, timeout=HOUR_S)
         working = engine.submit(work)
+        await slot_is_taken.wait()
+        clock.skip(HOUR_S)
         with pytest.raises(ExecutionTimeout):
             await asking
         await cleaned.wait()
@@ -134,8 +138,9 @@ async def test_flows_beyond_a_limit_keep_their_slots(monkeypatch: pytest.MonkeyP
     async with Engine(max_concurrency=1) as engine:
         for number in range(5):
             engine.submit(ask, number)
-        await until(lambda: engine.stats().running == 1)
+        await until(lambda: len(asked) >= 3 and engine.stats().running == 1)
         assert asked == [0, 1, 2]
+        assert engine.stats().queued == 2
         answer.set()
     assert asked == [*range(5)]
 

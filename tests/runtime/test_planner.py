@@ -14,6 +14,7 @@ from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.planner import SLICE_S, Planner
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
+from tests.support.soak import runs
 
 
 @dataclass(eq=False)
@@ -274,5 +275,7 @@ class PlannerMachine(RuleBasedStateMachine):
         assert all(not job.waiting for job in in_slices)
 
 
-PlannerMachine.TestCase.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)
+PlannerMachine.TestCase.settings = settings(
+    max_examples=runs(60, quick=10), stateful_step_count=40, deadline=None
+)
 TestPlannerMachine = PlannerMachine.TestCase

@@ -3,11 +3,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.errors import ConfigError
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
+from tests.support.soak import runs
 
 limits = st.builds(
     RateLimit,
@@ -17,6 +18,7 @@ limits = st.builds(
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(limits, st.lists(st.floats(0, 10), max_size=200))
 def test_no_window_starts_more_than_the_burst_and_its_share(
     limit: RateLimit, pauses: list[float]
@@ -28,6 +30,7 @@ def test_no_window_starts_more_than_the_burst_and_its_share(
     assert taken * 0.999 <= limit.capacity + now * limit.max_requests / limit.interval
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(limits, st.floats(0, 1e6))
 def test_a_token_is_there_when_the_bucket_said_it_would_be(limit: RateLimit, start: float) -> None:
     bucket, now = TokenBucket(limit, start), start

@@ -7,7 +7,7 @@ import random
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.errors import ConfigError
@@ -21,6 +21,7 @@ from holon_actors.runtime.errors import (
     WrongIsolation,
 )
 from holon_actors.runtime.recovery import ErrorRecovery, RetryBudget, RetryLedger
+from tests.support.soak import runs
 
 
 @pytest.mark.parametrize(
@@ -37,6 +38,7 @@ def test_delays_grow_as_the_backoff_says_up_to_max_delay(backoff: Any, delays: l
     assert [recovery.next_delay(attempt, rng) for attempt in range(1, 6)] == delays
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.integers(1, 10**9), st.randoms(use_true_random=False))
 def test_full_jitter_draws_from_zero_to_the_delay(attempt: int, rng: random.Random) -> None:
     recovery = ErrorRecovery(delay=0.5, max_delay=8)
@@ -89,6 +91,7 @@ def test_a_flow_that_killed_max_crashes_workers_is_not_tried_on_another() -> Non
 steps = st.lists(st.tuples(st.sampled_from(["start", "retry"]), st.floats(0, 3)), max_size=300)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(steps, st.floats(0, 2), st.floats(0, 20))
 def test_retries_decided_within_a_window_stay_within_the_budget(
     steps: list[tuple[str, float]], ratio: float, per_second: float

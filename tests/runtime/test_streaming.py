@@ -13,6 +13,7 @@ from holon_actors import Engine, FlowInputError, flow
 from holon_actors.flows import FlowOutputError
 from holon_actors.runtime import ExecutionTimeout, WrongIsolation
 from holon_actors.runtime.streaming import submit_stream
+from tests.runtime.patience import HOUR_S, LoopClock
 from tests.support.waiting import until
 
 made: list[object] = []
@@ -102,9 +103,11 @@ async def test_a_stream_ends_with_its_time() -> None:
         yield 1
         await asyncio.Event().wait()
 
+    clock = LoopClock()
     async with Engine() as engine:
-        items = engine.stream(flow(forever), timeout=0.05)
+        items = engine.stream(flow(forever), timeout=HOUR_S)
         assert await anext(items) == 1
+        clock.skip(HOUR_S)
         with pytest.raises(ExecutionTimeout):
             await anext(items)
 
@@ -113,7 +116,7 @@ async def test_what_cannot_stream_says_why() -> None:
     async with Engine() as engine:
         with pytest.raises(FlowOutputError, match="a stream needs a generator or a list; got 3"):
             await anext(engine.stream(flow(len), "abc"))
-        with pytest.raises(WrongIsolation, match="a stream cannot leave the process"):
+        with pytest.raises(WrongIsolation, match="stream"):
             await anext(engine.stream(numbers, 1, isolation="process"))
         with pytest.raises(FlowInputError, match="count"):
             await anext(engine.stream(numbers, "many"))
@@ -124,6 +127,8 @@ def test_threads_of_streams_end_with_the_engine() -> None:
         async with Engine() as engine, aclosing(engine.stream(numbers, 1_000)) as items:
             await anext(items)
 
-    before = threading.active_count()
+    before = set(threading.enumerate())
     asyncio.run(read_one())
-    assert threading.active_count() <= before + 1  # of asyncio's own executor
+    for thread in set(threading.enumerate()) - before:
+        thread.join(30)
+        assert not thread.is_alive(), thread

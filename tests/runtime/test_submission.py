@@ -21,8 +21,8 @@ from holon_actors.runtime import (
     ResourceLimits,
 )
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.submission import submit_now
+from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import echo
 
 Until = Callable[[Callable[[], object]], Awaitable[None]]
@@ -40,8 +40,19 @@ async def on_loop(value: int) -> int:
     return value + 1
 
 
+@pytest.fixture(autouse=True)
+def _long_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a flow that took longer than a slice, the next one would not start at once."""
+    monkeypatch.setattr("holon_actors.runtime.submission.SLICE_S", 60.0)
+
+
 @pytest.fixture
-async def engine() -> AsyncIterator[Engine]:
+async def clock() -> LoopClock:
+    return LoopClock()
+
+
+@pytest.fixture
+async def engine(clock: LoopClock) -> AsyncIterator[Engine]:
     async with Engine(max_concurrency=1) as engine:
         await engine.execute(on_loop, 0)  # there is an executor from now on
         yield engine
@@ -75,7 +86,7 @@ async def test_a_flow_that_does_not_wait_has_ended_at_once(
     engine: Engine, quick: Flow[int, int]
 ) -> None:
     before = engine.stats()
-    execution = submit_now(engine, quick, 1, timeout=5.0)
+    execution = submit_now(engine, quick, 1, timeout=30.0)
     assert execution.done()
     assert await execution == 2
     assert execution.status == "succeeded"
@@ -190,10 +201,14 @@ async def test_a_flow_that_cancels_itself_in_its_first_step_is_stopped(engine: E
     assert seen == ["stopped"]
 
 
-async def test_a_flow_that_waits_beyond_its_time_limit_is_stopped(engine: Engine) -> None:
+async def test_a_flow_that_waits_beyond_its_time_limit_is_stopped(
+    engine: Engine, clock: LoopClock
+) -> None:
     gate = Gate()
+    execution = submit_now(engine, flow(gate.wait), 7, timeout=HOUR_S)
+    clock.skip(HOUR_S)
     with pytest.raises(ExecutionTimeout):
-        await submit_now(engine, flow(gate.wait), 7, timeout=0.001)
+        await execution
     assert await engine.execute(on_loop, 1) == 2
     assert gate.seen[-1] == "cleaned up"
 
@@ -295,7 +310,7 @@ async def test_a_flow_in_a_thread_begins_through_the_scheduler(engine: Engine) -
 
 async def test_many_slow_flows_in_a_row_leave_the_event_loop_its_turns(engine: Engine) -> None:
     state = engine._engine_state
-    state.at_once_until = asyncio.get_running_loop().time() + 1000 * SLICE_S
+    state.at_once_until = asyncio.get_running_loop().time() + HOUR_S
     execution = submit_now(engine, inline, 1)
     assert not execution.done()
     assert await execution == 2

@@ -11,6 +11,7 @@ from holon_actors.flows import flow
 from holon_actors.runtime import Engine
 from holon_actors.runtime.threads import Completions
 from tests.runtime.sample_flows import echo
+from tests.support.soak import SOAK, runs
 
 
 async def test_what_threads_post_arrives_once_and_in_order_per_thread() -> None:
@@ -58,10 +59,10 @@ async def test_a_quick_result_does_not_wait_for_the_slow_flow_behind_it() -> Non
         await stuck
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(runs(3, quick=2)))
 async def test_any_mix_of_outcomes_leaves_no_slot_occupied(seed: int) -> None:
     """All outcomes at random moments, with real threads and the real event loop."""
-    rng = random.Random(seed)
+    rng, count = random.Random(seed), 1500 if SOAK else 200
 
     @flow
     def spin(rounds: int) -> int:
@@ -79,7 +80,7 @@ async def test_any_mix_of_outcomes_leaves_no_slot_occupied(seed: int) -> None:
 
     async with Engine(max_concurrency=3) as engine:
         executions = []
-        for _ in range(1500):
+        for _ in range(count):
             work: Any = rng.choice([spin, turns, broken, echo])
             isolation: Any = rng.choice(["inline", "thread", "auto"])
             if work is turns:
@@ -94,9 +95,9 @@ async def test_any_mix_of_outcomes_leaves_no_slot_occupied(seed: int) -> None:
                 await asyncio.sleep(0)
         outcomes = await asyncio.gather(*executions, return_exceptions=True)
     stats = engine.stats()
-    assert len(outcomes) == 1500
+    assert len(outcomes) == count
     ended = stats.succeeded + stats.failed + stats.cancelled + stats.timed_out
-    assert ended == stats.submitted == 1500
+    assert ended == stats.submitted == count
     assert stats.leases == ()
     assert (stats.queued, stats.running, stats.abandoned) == (0, 0, 0)
     assert {e.status for e in executions} <= {"succeeded", "failed", "cancelled", "timed-out"}

@@ -5,11 +5,12 @@ import threading
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.runtime._worker_codec import PickledValue, is_plain, pack, unpack
 from tests.runtime.sample_flows import Point
+from tests.support.soak import runs
 
 scalars = (
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text() | st.binary()
@@ -30,6 +31,7 @@ def travel(value: Any) -> Any:
     return unpack(pickle.loads(pickle.dumps(pack(value))))
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(values)
 def test_values_arrive_as_they_left(value: Any) -> None:
     arrived = travel(value)

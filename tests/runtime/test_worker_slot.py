@@ -27,7 +27,9 @@ from holon_actors.runtime import (
     WorkerCrashed,
 )
 from tests.runtime import sample_flows
+from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import Custom, Point, add, echo, where
+from tests.support.soak import runs
 
 Until = Callable[[Callable[[], object]], Awaitable[None]]
 ReadNote = Callable[[], Awaitable[str]]
@@ -217,10 +219,11 @@ async def test_a_worker_whose_link_carries_garbage_is_ended_and_replaced(garbage
 
 
 async def test_a_timeout_kills_the_worker(note: str, read_note: ReadNote) -> None:
+    clock = LoopClock()
     async with engine() as one:
-        await one.execute(sample_flows.say, "the worker has started")
-        execution = one.submit(sample_flows.sleep_forever, note, timeout=1.0)
+        execution = one.submit(sample_flows.sleep_forever, note, timeout=HOUR_S)
         pid = int(await read_note())
+        clock.skip(HOUR_S)
         with pytest.raises(ExecutionTimeout):
             await execution
         assert await one.execute(add, (1, 2)) == 3
@@ -229,9 +232,9 @@ async def test_a_timeout_kills_the_worker(note: str, read_note: ReadNote) -> Non
 
 async def test_the_remaining_time_travels() -> None:
     async with engine() as one:
-        left = await one.execute(sample_flows.time_left, timeout=20.0)
+        left = await one.execute(sample_flows.time_left, timeout=HOUR_S)
         assert left is not None
-        assert 0 < left <= 20
+        assert 0 < left <= HOUR_S
         assert await one.execute(sample_flows.time_left) is None
 
 
@@ -331,9 +334,10 @@ async def test_flows_of_two_files_keep_their_own_neighbours_in_a_worker(tmp_path
             assert result.side == side
 
 
+@pytest.mark.timeout(runs(300, quick=120))  # each round may start a worker
 async def test_a_timeout_at_the_moment_of_the_reply_does_not_end_the_next_flow() -> None:
     async with engine() as one:
-        for _ in range(30):
+        for _ in range(runs(30, quick=8)):
             first = one.submit(add, (1, 2))
             # The answer has been read, and the executor has not been told yet.
             while not first.done() and not _answered(first):  # noqa: ASYNC110  # turn by turn

@@ -16,6 +16,7 @@ from holon_actors.storage import (
 from holon_actors.testing._choices.tape import ReplayedChoices, SeededChoices
 from holon_actors.testing.disk import SimDisk
 from holon_actors.testing.profiles import DiskProfile
+from tests.support.soak import runs
 from tests.testing.disk_kit import run
 
 
@@ -145,7 +146,7 @@ def check_after_crash(disk: SimDisk, account: Account, survival: float, torn: bo
     st.booleans(),
     st.integers(0, 1000),
 )
-@settings(deadline=None, max_examples=200)
+@settings(deadline=None, max_examples=runs(200, quick=40))
 def test_a_crash_leaves_what_was_synced_and_a_legal_rest(
     operations: list[Any], survival: float, torn: bool, seed: int
 ) -> None:
@@ -164,7 +165,7 @@ def test_a_crash_leaves_what_was_synced_and_a_legal_rest(
 
 
 @given(st.lists(OPERATIONS, max_size=25))
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=runs(60, quick=15))
 def test_without_crashes_it_does_what_a_real_disk_does(operations: list[Any]) -> None:
     async def results(disk: Any) -> list[object]:
         return [await perform(disk, operation) for operation in operations]

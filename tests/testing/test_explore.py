@@ -109,7 +109,7 @@ def test_an_exhaustive_exploration_meets_every_order() -> None:
     assert seen == {"".join(order) for order in itertools.permutations("abc")}
 
 
-def test_a_failure_is_made_plainer_and_still_fails_the_same_way() -> None:
+def test_a_failure_is_shrunk_and_still_fails_the_same_way() -> None:
     async def scenario(sim: Simulation) -> None:
         register = sim.node("a").spawn(Register)
         for _ in range(sim.draw("puts", 50)):
@@ -118,7 +118,7 @@ def test_a_failure_is_made_plainer_and_still_fails_the_same_way() -> None:
             assert await register.ask(Get()) < 100, "too much"
 
     with pytest.raises(SimulationFailure) as caught:
-        explore(scenario)
+        explore(scenario, shrink_s=50.0)
     shrunk = caught.value.shrunk
     assert shrunk is not None
     assert str(shrunk.error).startswith("too much")
@@ -139,7 +139,7 @@ def test_faults_that_are_not_needed_are_left_out() -> None:
         assert not any(event.kind == "crashed" for event in sim.trace), "crashed"
 
     with pytest.raises(SimulationFailure) as caught:
-        explore(scenario, faults=plan, shrink_s=5.0)
+        explore(scenario, faults=plan, shrink_s=50.0)
     shrunk = caught.value.shrunk
     assert shrunk is not None
     assert shrunk.faults.active == ("crash",)
@@ -199,7 +199,7 @@ def test_bad_settings_are_no_failure_of_a_run() -> None:
     async def main() -> None:
         explore(lost_update, seeds=3)
 
-    with pytest.raises(ConfigError, match="plain code"):
+    with pytest.raises(ConfigError, match="synchronous code"):
         asyncio.run(main())
 
 
@@ -321,7 +321,7 @@ def test_an_exhaustive_exploration_runs_each_order_once(
 
 
 def test_pct_finds_a_bug_of_its_depth_as_often_as_it_guarantees() -> None:
-    """Section 3 of the paper: at least 1 / (n * steps ** (depth - 1)) of all runs."""
+    """The bound of PCT (Burckhardt et al., 2010): 1 / (n * steps ** (depth - 1)) of all runs."""
     met = 0
     steps = 20
 

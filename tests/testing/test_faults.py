@@ -7,7 +7,7 @@ from dataclasses import fields
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.errors import ConfigError
@@ -15,6 +15,7 @@ from holon_actors.testing._choices.tape import SeededStream
 from holon_actors.testing.delays import Constant, Exponential, Uniform
 from holon_actors.testing.faults import _FAULTS, PARTITION_KINDS, FaultPlan, Swarm
 from holon_actors.testing.profiles import DiskProfile, LinkProfile
+from tests.support.soak import runs
 
 ALL_OF_THEM: dict[str, Any] = {
     "disk_error": 0.1,
@@ -45,6 +46,7 @@ def test_only_what_is_not_default_is_printed() -> None:
     )
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.integers(0, 10_000))
 def test_what_is_printed_makes_the_plan_again(seed: int) -> None:
     plan = drawn(seed, **ALL_OF_THEM)
@@ -53,6 +55,7 @@ def test_what_is_printed_makes_the_plan_again(seed: int) -> None:
     assert eval(repr(swarm)) == swarm
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.integers(0, 10_000))
 def test_every_fault_can_be_switched_off_alone(seed: int) -> None:
     plan = drawn(seed, **ALL_OF_THEM)

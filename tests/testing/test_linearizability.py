@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.testing import InvalidHistory, Operation, Verdict, check_linearizable, models
+from tests.support.soak import SOAK, runs
 
 
 class Cells:
@@ -116,7 +117,7 @@ def histories(draw: st.DrawFn, calls: st.SearchStrategy[Any]) -> list[Operation]
 
 
 @pytest.mark.parametrize("name", CALLS)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=runs(60, quick=10), deadline=None)
 @given(data=st.data())
 def test_it_agrees_with_trying_all_orders(name: str, data: st.DataObject) -> None:
     model, calls = CALLS[name]
@@ -157,7 +158,7 @@ def register_call(chance: random.Random) -> tuple[Any, ...]:
     return chance.choice([("read",), ("write", chance.randrange(5)), ("cas", 1, 2)])
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(runs(20, quick=3)))
 @pytest.mark.parametrize("name", ["register", "keys", "counter", "lock", "queue", "cells"])
 def test_a_real_execution_is_accepted_and_a_changed_answer_judged(name: str, seed: int) -> None:
     model, calls = CALLS[name]
@@ -176,10 +177,11 @@ def test_a_real_execution_is_accepted_and_a_changed_answer_judged(name: str, see
     ("model", "calls", "read"),
     [(models.Register(0), register_call, "read"), (models.KeyValue(), some_call, "get")],
 )
-def test_a_thousand_calls_of_ten_clients_are_judged(model: Any, calls: Any, read: str) -> None:
-    history = executed(model, calls, 10, 1_000, seed=1)
+def test_long_histories_of_ten_clients_are_judged(model: Any, calls: Any, read: str) -> None:
+    count = 1_000 if SOAK else 150
+    history = executed(model, calls, 10, count, seed=1)
     assert check_linearizable(history, model)
-    at = max(i for i, op in enumerate(history[:900]) if op.call[0] == read)
+    at = max(i for i, op in enumerate(history[: count * 9 // 10]) if op.call[0] == read)
     old = history[at]
     history[at] = Operation(old.client, old.call, "never written", old.start, old.end)
     verdict = check_linearizable(history, model)
@@ -195,7 +197,7 @@ def test_a_stale_read_is_named_with_what_it_should_have_been() -> None:
     assert verdict.impossible is read
     assert verdict.linearization == (write,)
     assert "'bob'" in verdict.explanation
-    assert "answer 7" in verdict.explanation
+    assert "returns 7" in verdict.explanation
 
 
 def test_the_first_impossible_answer_is_the_first_whatever_later_ones_say() -> None:
@@ -238,7 +240,7 @@ def test_a_call_that_only_clears_the_way_for_the_next_of_its_client_is_kept() ->
     assert check_linearizable([seen, read, write], models.Register(0)).impossible is read
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(runs(20, quick=3)))
 def test_partitions_give_one_order_that_keeps_to_the_times(seed: int) -> None:
     history = executed(models.KeyValue(), some_call, 8, 100, seed)
     verdict = check_linearizable(history, models.KeyValue())

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from holon_actors.testing._choices.tape import ReplayedChoices, SeededChoices
 from holon_actors.testing.delays import Constant, Exponential, Uniform
 from holon_actors.testing.profiles import LinkProfile
+from tests.support.soak import runs
 from tests.testing.network_kit import World, run
 
 DELAYS = st.one_of(
@@ -39,7 +40,7 @@ def arrivals(world: World) -> dict[str, list[tuple[float, bytes]]]:
 
 
 @given(DELAYS, SEEDS)
-@settings(deadline=None, max_examples=30)
+@settings(deadline=None, max_examples=runs(30, quick=10))
 def test_without_faults_all_arrives_once_and_in_order_on_each_link(delay: Any, seed: int) -> None:
     async def main(world: World) -> None:
         await traffic(world)
@@ -62,7 +63,7 @@ def test_without_faults_all_arrives_once_and_in_order_on_each_link(delay: Any, s
     ),
     SEEDS,
 )
-@settings(deadline=None, max_examples=30)
+@settings(deadline=None, max_examples=runs(30, quick=10))
 def test_every_send_is_accounted_for_and_a_tape_gives_the_same_run(
     profile: LinkProfile, seed: int
 ) -> None:

@@ -45,7 +45,7 @@ def test_what_came_instead_is_named() -> None:
         probe.ref.tell(Put(3))
         with pytest.raises(ExpectationFailed, match=r"expected str, but Put\(3\) came"):
             await probe.expect(str)
-        with pytest.raises(ExpectationFailed, match=r"expected str, but nothing came within 2 s"):
+        with pytest.raises(ExpectationFailed, match=r"expected str, but nothing .*within 2 s"):
             await probe.expect(str, within=2)
         probe.ref.tell("late")
         with pytest.raises(ExpectationFailed, match=r"nothing for 1 s, but 'late' came"):

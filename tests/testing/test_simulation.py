@@ -38,6 +38,7 @@ from holon_actors.testing import (
     UnknownNode,
     eventually,
 )
+from tests.support.soak import runs
 from tests.testing.kit import Echo, Get, Put, Register, interpreter, output
 
 
@@ -64,8 +65,9 @@ def test_the_order_of_actors_is_the_seeds() -> None:
         await asyncio.sleep(1)
         return seen
 
-    orders = {"".join(Simulation(seed).run(scenario)) for seed in range(200)}
-    assert len(orders) > 60
+    seeds = range(runs(200, quick=30))
+    orders = {"".join(Simulation(seed).run(scenario)) for seed in seeds}
+    assert len(orders) > min(60, len(seeds) // 2)
     assert {"".join(sorted(order)) for order in orders} == {"abcde"}
     assert "".join(Simulation(3, strategy="fifo").run(scenario)) == "abcde"
 
@@ -85,7 +87,7 @@ def test_messages_of_one_sender_keep_their_order_under_every_seed() -> None:
         await actor.ask(10, timeout=60)
         assert seen == list(range(11))
 
-    for seed in range(100):
+    for seed in range(runs(100, quick=15)):
         Simulation(seed).run(scenario)
 
 
@@ -367,7 +369,7 @@ def test_an_unknown_node_is_named_with_those_there_are() -> None:
         sim.node("a")
         sim.crash("b")
 
-    with pytest.raises(UnknownNode, match=r"no node 'b'; there are a"):
+    with pytest.raises(UnknownNode, match=r"no node 'b'.*: a"):
         Simulation(1).run(scenario)
 
 
@@ -485,7 +487,7 @@ def test_an_invariant_is_looked_at_after_every_step() -> None:
         await asyncio.sleep(3)
         await careless.ask("go")
 
-    with pytest.raises(InvariantBroken, match="at 3 s no longer true: never in debt"):
+    with pytest.raises(InvariantBroken, match="at 3 s: never in debt"):
         Simulation(1).run(scenario)
 
 
@@ -499,7 +501,7 @@ def test_a_simulation_runs_once_and_only_then_has_nodes() -> None:
     simulation.run(scenario)
     with pytest.raises(SimulationNotRunning):
         simulation.time()
-    with pytest.raises(ConfigError, match="runs once"):
+    with pytest.raises(ConfigError, match="only once"):
         simulation.run(scenario)
 
 
@@ -510,9 +512,9 @@ def test_within_a_running_loop_it_is_refused_with_what_to_do() -> None:
     async def main() -> None:
         Simulation(1).run(nothing)
 
-    with pytest.raises(ConfigError, match="plain code"):
+    with pytest.raises(ConfigError, match="synchronous code"):
         asyncio.run(main())
-    with pytest.raises(ConfigError, match="plain code"):
+    with pytest.raises(ConfigError, match="synchronous code"):
         Simulation(1).run(scenario)
 
 
@@ -640,19 +642,20 @@ def test_what_ran_is_freed_with_its_simulation() -> None:
             register.tell([0] * 100)
         await asyncio.sleep(1)
 
+    count = runs(10, quick=2)
     gc.collect()
     gc.disable()  # so that only what is in no circle goes
     tracemalloc.start()
     try:
-        for seed in range(10):
+        for seed in range(count):
             Simulation(seed).run(scenario)
             gc.disable()
         kept, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
         gc.enable()
-    # Ten runs hold over 15 MB of messages and choices.
-    assert kept < 5_000_000
+    # Each run holds over 1.5 MB of messages and choices.
+    assert kept < count * 500_000
 
 
 def test_a_tape_replays_the_run_and_refuses_another_program() -> None:

@@ -4,16 +4,21 @@ import asyncio
 from typing import Any
 
 import pytest
-from hypothesis import settings
+from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import run_state_machine_as_test
 
 from holon_actors import ActorRef, ActorStopped, ActorSystem, AskTimeout
 from holon_actors.testing.stateful import SimulationMachine, initialize, invariant, rule
+from tests.support.soak import runs
 from tests.testing.kit import Add, Clerk, Counter, Get
 
 QUICK = settings(
-    max_examples=25, stateful_step_count=10, deadline=None, database=None, derandomize=True
+    max_examples=runs(25, quick=8),
+    stateful_step_count=10,
+    deadline=None,
+    database=None,
+    derandomize=True,
 )
 
 
@@ -52,8 +57,10 @@ TestCounting.settings = QUICK
 
 
 def test_a_bug_is_found_and_shrunk_to_few_steps(capsys: pytest.CaptureFixture[str]) -> None:
+    phases = (Phase.generate, Phase.shrink)
+    search = settings(QUICK, max_examples=100, phases=phases)
     with pytest.raises(AssertionError) as caught:
-        run_state_machine_as_test(Careless, settings=settings(QUICK, max_examples=100))
+        run_state_machine_as_test(Careless, settings=search)
     told = "\n".join(getattr(caught.value, "__notes__", ())) + capsys.readouterr().out
     steps = [line for line in told.splitlines() if "state.add(" in line]
     assert steps[-1] == "state.add(amounts=[1, 1], order=0)"
@@ -101,5 +108,5 @@ def test_faults_happen_only_where_they_are_switched_on() -> None:
     trouble = {"crashed", "paused", "partitioned"}
     run_state_machine_as_test(Quiet, settings=QUICK)
     assert not kinds & trouble
-    run_state_machine_as_test(Recorded, settings=QUICK)
+    run_state_machine_as_test(Recorded, settings=settings(QUICK, max_examples=25))
     assert kinds >= trouble

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from holon_actors import Address, message
 from holon_actors.testing import FaultPlan, Simulation, strategies
+from tests.support.soak import runs
 from tests.testing.kit import Echo, Put
 
 
@@ -17,6 +18,7 @@ class Order:
     inner: Put | None = None
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(strategies.messages(Order, Put))
 def test_messages_are_built_from_their_type_hints(value: Any) -> None:
     assert isinstance(value, Order | Put)
@@ -24,18 +26,20 @@ def test_messages_are_built_from_their_type_hints(value: Any) -> None:
         assert all(isinstance(amount, int) for amount in value.amounts)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(strategies.addresses())
 def test_addresses_are_read_as_they_are_written(address: Address) -> None:
     assert Address.parse(str(address)) == address
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(strategies.fault_plans())
 def test_fault_plans_are_values_that_print_as_they_are_made(plan: FaultPlan) -> None:
     assert isinstance(plan, FaultPlan)
     assert repr(plan).startswith("FaultPlan(")
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=runs(30, quick=10), deadline=None)
 @given(
     seed=strategies.seeds(),
     name=strategies.names(),

@@ -12,11 +12,12 @@ from uuid import UUID
 
 import numpy as np
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel
 
 from holon_actors.typed_values.to_json import ResultNotJson, dump_json, plain
+from tests.support.soak import runs
 
 
 class Sky(enum.Enum):
@@ -50,6 +51,7 @@ json_values = st.recursive(
 )  # fmt: skip
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(json_values)
 def test_json_values_stay_as_they_are(value):
     assert plain(value) == value

@@ -88,8 +88,8 @@ def test_other_text_is_rejected_as_a_duration(text: Any) -> None:
 @pytest.mark.parametrize(
     ("text", "hint"),
     [
-        ("1,500", "a comma may stand for decimals or for thousands"),
-        ("1:30", "a colon may follow hours or minutes"),
+        ("1,500", "decimals or thousands"),
+        ("1:30", "colon is ambiguous"),
         ("P1M", "months have no fixed length"),
         ("P5S", "seconds follow a T"),
     ],

@@ -18,6 +18,6 @@ async def test_the_missing_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> No
         with pytest.raises(MissingExtra, match=r"holon-actors\[viz\]"):
             metrics_registry(system)
         with pytest.raises(MissingExtra, match=r"holon-actors\[viz\]"):
-            TraceRecorder(system, otlp="http://127.0.0.1:4318")
+            TraceRecorder(system, otlp="http://127.0.0.1:1")
         with TraceRecorder(system):
             """Needs no extra."""

@@ -119,7 +119,7 @@ def test_a_graphviz_that_never_ends_is_given_up(monkeypatch):
 
     monkeypatch.setattr(shutil, "which", lambda _name: "/usr/bin/dot")
     monkeypatch.setattr(subprocess, "run", hang)
-    with pytest.raises(GraphvizFailed, match="no picture within"):
+    with pytest.raises(GraphvizFailed, match="timed out"):
         visualize(pipeline, "svg")
 
 

@@ -41,7 +41,7 @@ async def test_the_supervision_tree_leads_from_parents_to_children() -> None:
         assert 'label="top\\nOneForOne"' in visualize(system)
         rows = json.loads(visualize(system, "json"))
         assert [row["path"] for row in rows][:2] == ["/user/top", "/user/top/low"]
-        with pytest.raises(ConfigError, match="traces are of flows"):
+        with pytest.raises(ConfigError, match="trace="):
             visualize(system, trace=[])
 
 
@@ -61,7 +61,7 @@ async def test_the_mesh_leads_from_services_to_nodes() -> None:
 async def test_a_raft_group_leads_from_the_leader_to_the_others(tmp_path: Path) -> None:
     members = {"one": f"ipc://{tmp_path}/one"}
     async with RaftGroup("one", members, Counter(), data_dir=tmp_path / "data") as group:
-        await group.propose(Add(1), timeout=20)
+        await group.propose(Add(1), timeout=30)
         assert "leader, log to" in visualize(group, "dot")
     member = {"address": "a", "voter": True, "state": "replicate", "match": 5}
     members_known = [member | {"name": name} for name in ("a", "b")]

@@ -99,7 +99,7 @@ class Recording:
             if succeeded:
                 plain(result)
         except ResultNotJson as error:
-            problem = problem or f"its values cannot be serialized as JSON ({error.reason})"
+            problem = problem or f"a value is not serializable ({error.reason})"
         return cls(
             flow=flow,
             input=given,

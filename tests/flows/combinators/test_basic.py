@@ -1,16 +1,18 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
+from tests.support.soak import runs
 
 anything = st.one_of(st.integers(), st.text(), st.lists(st.integers()), st.none())
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(anything, anything)
 def test_identity_and_constant(x: object, fixed: object) -> None:
     assert flows.identity(x) == x

@@ -6,12 +6,13 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowOutputError, failure_path, flow
+from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 
 
@@ -43,6 +44,7 @@ def test_parallel_gives_a_list_or_a_dict() -> None:
     assert flows.parallel()(1) == {}
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.lists(st.floats(0, 10), min_size=1, max_size=5))
 def test_async_branches_run_together_and_keep_their_order(seconds: list[float]) -> None:
     async def main() -> tuple[list[float], float]:
@@ -54,6 +56,7 @@ def test_async_branches_run_together_and_keep_their_order(seconds: list[float]) 
     assert took == pytest.approx(max(seconds), abs=0.01)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.lists(st.integers(2, 9), max_size=4))
 def test_a_failing_branch_cancels_its_siblings(others: list[int]) -> None:
     siblings = [Branch(s) for s in others]
@@ -121,6 +124,7 @@ def test_cancelling_a_parallel_cancels_every_branch() -> None:
     assert [branch.ended for branch in branches] == ["cancelled", "cancelled"]
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(
     st.lists(st.tuples(st.integers(1, 9), st.booleans()), min_size=1, max_size=5),
 )

@@ -6,7 +6,7 @@ from threading import Barrier, Event
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
@@ -14,6 +14,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Err, FlowInputError, Ok, using_clock
 from holon_actors.flows.combinators import caching
 from tests.support.flow_clock import FakeClock
+from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 
 
@@ -38,6 +39,7 @@ class Slow(Counted):
         return x
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.lists(st.integers(0, 5)))
 def test_each_input_is_computed_once(inputs: list[int]) -> None:
     counted = Counted()
@@ -46,6 +48,7 @@ def test_each_input_is_computed_once(inputs: list[int]) -> None:
     assert sorted(counted.inputs) == sorted(set(inputs))
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.lists(st.integers(0, 5), max_size=12))
 def test_each_input_is_computed_once_however_many_tasks_ask(inputs: list[int]) -> None:
     slow = Slow()
@@ -223,7 +226,7 @@ def test_several_arguments_are_one_key() -> None:
 
 
 def test_an_input_without_a_key_is_refused() -> None:
-    with pytest.raises(FlowInputError, match="give key="):
+    with pytest.raises(FlowInputError, match="key="):
         flows.memoize(lambda x: x)(bytearray(b"x"))
 
 

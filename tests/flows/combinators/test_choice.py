@@ -1,12 +1,13 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import flow
+from tests.support.soak import runs
 
 
 @flow
@@ -23,6 +24,7 @@ async def is_small(x: int) -> bool:
     return x < 10
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.integers())
 def test_when_runs_one_of_two_flows(x: int) -> None:
     assert flows.when(lambda x: x > 0, inc, str)(x) == (x + 1 if x > 0 else str(x))
@@ -34,6 +36,7 @@ async def test_any_async_part_makes_when_awaitable() -> None:
     assert await flows.when(lambda x: x > 5, slow_inc)(1) == 1
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(st.integers(0, 50), st.integers())
 def test_repeat_runs_that_many_times(times: int, x: int) -> None:
     assert flows.repeat(inc, times)(x) == x + times

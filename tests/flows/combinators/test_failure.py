@@ -5,13 +5,14 @@ import pickle
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Err, FlowInputError, Ok, flow, using_clock
 from tests.support.flow_clock import FakeClock
+from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 
 
@@ -37,6 +38,7 @@ def as_async(function: Any) -> Any:
     return run
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(failures=st.integers(0, 8), max_retries=st.integers(0, 8))
 def test_retry_runs_at_most_one_plus_max_retries_times(failures: int, max_retries: int) -> None:
     flaky = Flaky(failures)
@@ -45,6 +47,7 @@ def test_retry_runs_at_most_one_plus_max_retries_times(failures: int, max_retrie
     assert outcome.is_ok == (failures <= max_retries)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(failures=st.integers(0, 5), max_retries=st.integers(0, 5))
 def test_async_retry_runs_at_most_one_plus_max_retries_times(
     failures: int, max_retries: int

@@ -4,17 +4,19 @@ import asyncio
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, failure_path
+from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 
 ints = st.lists(st.integers(), max_size=20)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(ints)
 def test_items_are_mapped_filtered_and_folded_in_order(items: list[int]) -> None:
     assert flows.map(str)(items) == [str(x) for x in items]
@@ -23,6 +25,7 @@ def test_items_are_mapped_filtered_and_folded_in_order(items: list[int]) -> None
     assert (flows.map(abs) | sum)(iter(items)) == sum(abs(x) for x in items)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(ints, st.integers(1, 5))
 def test_async_items_come_back_in_order_whatever_finishes_first(
     items: list[int], concurrency: int
@@ -73,7 +76,7 @@ def test_one_failing_item_cancels_the_others() -> None:
 def test_something_that_is_no_iterable_is_wrong_input() -> None:
     combined: list[Any] = [flows.map(abs), flows.filter(abs), flows.reduce(max, 0)]
     for made in combined:
-        with pytest.raises(FlowInputError, match="takes an iterable, got int"):
+        with pytest.raises(FlowInputError, match="iterable, got int"):
             made(5)
 
 

@@ -6,12 +6,13 @@ import weakref
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowOutputError, probing
+from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 
 moments = st.lists(st.integers(0, 40), min_size=1, max_size=10).map(sorted)
@@ -33,6 +34,7 @@ async def calls_at(paced: Flow[Any, Any], times: list[int]) -> list[Any]:
     return await asyncio.gather(*(call(at) for at in times), return_exceptions=True)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(times=moments, quiet=st.integers(1, 9))
 def test_debounce_runs_once_per_burst_on_the_latest_input(times: list[int], quiet: int) -> None:
     ran: list[tuple[int, float]] = []
@@ -53,6 +55,7 @@ def test_debounce_runs_once_per_burst_on_the_latest_input(times: list[int], quie
     assert results == [burst[-1] for burst in bursts for _ in burst]
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(times=moments, distance=st.integers(1, 9))
 def test_throttle_spaces_the_starts_and_drops_no_call(times: list[int], distance: int) -> None:
     starts: list[tuple[int, float]] = []
@@ -72,6 +75,7 @@ def test_throttle_spaces_the_starts_and_drops_no_call(times: list[int], distance
     assert [at for _, at in starts] == pytest.approx(expected)
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(times=moments, count=st.integers(1, 4))
 def test_a_rate_limit_lets_a_burst_begin_and_then_keeps_the_order(
     times: list[int], count: int
@@ -112,6 +116,7 @@ def test_only_the_first_that_waits_for_a_turn_asks_the_store() -> None:
     assert asked <= 3 * calls
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(times=moments, size=st.integers(1, 4), delay=st.integers(1, 9))
 def test_batch_runs_when_full_or_after_its_delay(times: list[int], size: int, delay: int) -> None:
     batches: list[tuple[list[int], float]] = []
@@ -232,7 +237,7 @@ def test_the_input_of_a_cancelled_caller_is_left_out_of_the_batch() -> None:
 
 
 @pytest.mark.parametrize(
-    ("output", "message"), [([1], "2 inputs returned 1"), (None, "returns a list, got NoneType")]
+    ("output", "message"), [([1], "2 inputs returned 1"), (None, "list, got NoneType")]
 )
 def test_a_batch_must_return_a_result_for_each_input(output: Any, message: str) -> None:
     results = run_virtual(calls_at(flows.batch(lambda items: output, 2, 1), [0, 0]))

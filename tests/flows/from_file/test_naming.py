@@ -26,10 +26,10 @@ def flow_file(more: str = "") -> str:
 
 def test_a_file_in_a_package_has_the_name_that_an_import_gives_it(tmp_path: Path) -> None:
     flow = flow_file("from .rates import RATE\nfrom . import rates\n")
-    write(tmp_path, {"shop/__init__.py": "", "shop/till.py": flow, "shop/rates.py": "RATE = 10\n"})
-    who = load_flow(str(tmp_path / "shop/till.py"))
-    assert who() == "shop.till"
-    assert sys.modules["shop.till"].rates is sys.modules["shop.rates"]
+    write(tmp_path, {"deli/__init__.py": "", "deli/till.py": flow, "deli/rates.py": "RATE = 10\n"})
+    who = load_flow(str(tmp_path / "deli/till.py"))
+    assert who() == "deli.till"
+    assert sys.modules["deli.till"].rates is sys.modules["deli.rates"]
 
 
 def test_relative_imports_reach_the_packages_above(tmp_path: Path) -> None:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.testing._choices.tape import SeededStream
 from holon_actors.testing._network.links import SimLink
 from holon_actors.testing.delays import Constant, Exponential, Uniform
 from holon_actors.testing.profiles import LinkProfile
+from tests.support.soak import runs
 
 S = 1_000_000_000
 
@@ -29,6 +30,7 @@ def drain(one: SimLink[str]) -> list[tuple[int, str]]:
     return arrived
 
 
+@settings(max_examples=runs(100, quick=25))
 @given(
     st.integers(0, 1000),
     st.lists(st.integers(0, S), min_size=1, max_size=40),

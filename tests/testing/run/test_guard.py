@@ -108,7 +108,7 @@ def test_other_threads_do_not_notice() -> None:
 
     async def scenario(sim: Simulation) -> None:
         began.set()
-        assert go_on.wait(10)
+        assert go_on.wait(30)
         assert time.time() < 1_000_000_000
 
     Simulation(1).run(scenario)
@@ -122,7 +122,7 @@ def test_simulations_in_two_threads_keep_apart() -> None:
 
     def simulate(seed: int) -> None:
         async def scenario(sim: Simulation) -> float:
-            barrier.wait(10)
+            barrier.wait(30)
             await asyncio.sleep(seed)
             return time.monotonic()
 

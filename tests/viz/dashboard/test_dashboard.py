@@ -147,7 +147,7 @@ async def test_a_page_that_is_open_does_not_hold_up_the_end(shop: ActorSystem) -
         async with session.get(f"{dashboard.address}/news") as answer:
             await read_news(answer)
             assert "pages 1" in dashboard.metrics()
-            await asyncio.wait_for(dashboard.stop(), 20)
+            await asyncio.wait_for(dashboard.stop(), 30)
             assert not dashboard.ready
             await answer.content.read()
 
@@ -216,7 +216,7 @@ async def test_without_aiohttp_the_error_names_the_extra(
 
 async def test_a_system_that_lets_nobody_attach_has_no_dashboard() -> None:
     async with ActorSystem("closed", attach=False) as system:
-        with pytest.raises(ConfigError, match="keeps everybody out"):
+        with pytest.raises(ConfigError, match="attach=False"):
             await Dashboard(system).start()
 
 
@@ -253,4 +253,4 @@ async def test_other_users_of_the_machine_are_refused(dashboard: Dashboard, host
         return ended.stdout
 
     assert "possible" in await asyncio.to_thread(ask_as, os.getuid())
-    assert "only the user that runs it" in await asyncio.to_thread(ask_as, 65534)
+    assert "only to the user" in await asyncio.to_thread(ask_as, 65534)

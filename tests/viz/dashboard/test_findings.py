@@ -77,7 +77,7 @@ CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
     ),
     "the worst first": (
         {"rows": [actor("a", unread=1, oldest=90.0)], "trouble": {"kind": "lost", "text": "x"}},
-        ["bad The system does not answer", "warn /user/a is behind: 1 unread message"],
+        ["bad The system is not responding", "warn /user/a is behind: 1 unread message"],
     ),
     "events": (
         {
@@ -92,9 +92,9 @@ CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
             ],
         },
         [
-            "warn /user/a failed 2 times lately",
-            "warn /user/c has held up all others lately",
-            "warn 1 dead letter to /user/b lately",
+            "warn /user/a failed 2 times recently",
+            "warn /user/c blocked the event loop recently",
+            "warn 1 dead letter to /user/b recently",
         ],
     ),
     "a full engine": (

@@ -96,5 +96,5 @@ def test_orders_become_requests() -> None:
     [None, [], {}, {"do": "stop"}, {"do": "stop", "path": 1}, {"do": "start", "path": "/user/a"}],
 )
 def test_anything_else_is_no_order(order: Any) -> None:
-    with pytest.raises(ValueError, match="no order"):
+    with pytest.raises(ValueError, match="valid command"):
         request_of(order)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from holon_actors import Actor, ActorSystem, Engine, flow
+from holon_actors import Actor, ActorSystem, Engine, __version__, flow
 from holon_actors.distributed import Consensus, Coordinator, Worker
 from holon_actors.mesh import MeshNode
 from holon_actors.viz import Dashboard
@@ -71,7 +71,7 @@ async def test_what_is_wrong_comes_first_and_leads_to_the_stack(
 ) -> None:
     await sees(page, "Nothing needs attention")
     shop.spawn(Fails, name="till").tell("pay")
-    await sees(page, "/user/till failed once lately")
+    await sees(page, "/user/till failed once recently")
     stuck = shop.spawn(Stuck, name="mailer")
     for word in ("welcome", "statement"):
         stuck.tell(word)
@@ -150,7 +150,7 @@ async def test_control_needs_the_token(shop: ActorSystem, page: Page) -> None:
     await page.click("text=Unlock control")
     await page.fill("#token", "guess")
     await page.keyboard.press("Enter")
-    await sees(page, "This is not the token.")
+    await sees(page, "Invalid token.")
     await page.fill("#token", TOKEN)
     await page.keyboard.press("Enter")
     await page.fill("#message", '{"type": "Deposit", "amount": 5}')
@@ -251,6 +251,19 @@ async def test_a_mesh_jobs_and_a_raft_group_are_shown_as_they_are(tmp_path: Path
         assert await page.locator("img[src=x]").count() == 0
         if AXE.exists():  # without it, another test is skipped or fails
             assert await violations(page) == []
+
+
+async def test_the_nodes_of_a_cluster_are_shown_with_their_versions(tmp_path: Path) -> None:
+    first, second = f"ipc://{tmp_path}/a.sock", f"ipc://{tmp_path}/b.sock"
+    async with (
+        ActorSystem("a", bind=first) as system,
+        ActorSystem("b", bind=second) as other,
+        Dashboard(system) as dashboard,
+        opened() as page,
+    ):
+        await other.cluster.join(first)
+        await page.goto(dashboard.address)
+        await page.locator("#nodes tbody tr", has_text=__version__).nth(1).wait_for()
 
 
 async def test_the_pictures_of_the_manual_can_be_taken_anew(tmp_path: Path) -> None:

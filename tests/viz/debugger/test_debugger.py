@@ -65,7 +65,7 @@ async def nodes_of(debugger: Debugger, value: Any, *, into: bool = False) -> lis
     return stops
 
 
-async def test_the_example_of_the_contract() -> None:
+async def test_a_flow_pauses_at_a_breakpoint_and_then_runs_to_its_result() -> None:
     debugger = Debugger(pipeline)
     debugger.set_breakpoint("slug", when=lambda value: value == "")
     await debugger.run("Hello World")
@@ -388,7 +388,7 @@ async def test_wrong_use_is_refused_with_the_reason() -> None:
         debugger.set_breakpoint("slgu")
     with pytest.raises(NoSuchNode, match="no tag 'speech'"):
         debugger.set_breakpoint(tag="speech")
-    with pytest.raises(ConfigError, match="give a node"):
+    with pytest.raises(ConfigError, match="set_breakpoint"):
         debugger.set_breakpoint()
     with pytest.raises(NotPaused, match="this one is new"):
         debugger.step()
@@ -404,7 +404,7 @@ async def test_wrong_use_is_refused_with_the_reason() -> None:
 
 
 def test_a_flow_of_another_process_is_refused_with_the_way_out() -> None:
-    with pytest.raises(WrongIsolation, match="its own process only; debug flow"):
+    with pytest.raises(WrongIsolation, match="isolation='thread'"):
         Debugger(inc.with_meta(isolation="process"))
     with pytest.raises(ConfigError, match="expected a flow"):
         Debugger(len)  # type: ignore[arg-type]

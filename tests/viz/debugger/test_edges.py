@@ -33,7 +33,7 @@ async def test_stop_ends_a_flow_that_has_not_begun_yet(made: Any) -> None:
     running = asyncio.create_task(debugger.run(1))
     await asyncio.sleep(0)
     assert (debugger.state.status, debugger.history) == ("running", ())
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(30):
         await debugger.stop()
     assert isinstance((await running).error, asyncio.CancelledError)
 

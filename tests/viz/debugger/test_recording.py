@@ -66,7 +66,7 @@ async def test_values_without_a_json_form_are_shown_and_make_no_case() -> None:
     await debugger.run(1)
     recording = debugger.recording()
     assert recording.result.startswith("<object object")
-    with pytest.raises(RecordingError, match="object has no JSON form"):
+    with pytest.raises(RecordingError, match=r"object .*JSON"):
         recording.test_case()
 
 
@@ -94,7 +94,7 @@ async def test_a_recording_is_looked_at_like_a_run() -> None:
 def test_another_file_is_refused(tmp_path: Path, text: str) -> None:
     path = tmp_path / "other.json"
     path.write_text(text)
-    with pytest.raises(RecordingError, match="is no recording"):
+    with pytest.raises(RecordingError, match="not a recording"):
         Recording.load(path)
 
 

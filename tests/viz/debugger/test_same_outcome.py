@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from holon_actors import failure_path
 from holon_actors.viz import Debugger
+from tests.support.soak import runs
 from tests.viz.made_flows import Made, made_flows
 
 COMMANDS = ("step", "step_into", "step_out", "resume")
@@ -39,7 +40,7 @@ async def debugged_outcome(made: Made, value: int, commands: list[str]) -> Any:
     return debugger.result
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=runs(60, quick=20), deadline=None)
 @given(made_flows(), st.integers(0, 9), st.lists(st.sampled_from(COMMANDS), max_size=20))
 def test_any_flow_has_the_same_outcome(made: Made, value: int, commands: list[str]) -> None:
     async def both() -> tuple[Any, Any]:

@@ -24,7 +24,7 @@ def baggage(x: int) -> str:
 
 
 @pytest.mark.parametrize("is_recorded", [False, True])
-async def test_rule_42_baggage_goes_along_on_every_hop(is_recorded: bool) -> None:
+async def test_baggage_goes_along_on_every_hop(is_recorded: bool) -> None:
     last = flow(baggage, isolation="process")
 
     async def first(x: int) -> Any:
@@ -59,7 +59,7 @@ class Reader(Actor):
         return None if trace is None else [trace.state, trace.baggage]
 
 
-async def test_rule_42_messages_take_baggage_to_other_nodes() -> None:
+async def test_messages_take_baggage_to_other_nodes() -> None:
     here, there = "inproc://baggage-here", "inproc://baggage-there"
     async with ActorSystem("here", bind=here) as one, ActorSystem("there", bind=there) as other:
         reader = one.ref(str(other.spawn(Reader, name="reader").address))

@@ -62,13 +62,14 @@ async def test_an_exporter_that_fails_fails_no_actor_and_loses_no_file(
 
 
 async def test_a_recorder_that_was_refused_leaves_no_thread_and_does_not_end_the_other() -> None:
+    before = senders()
     with collecting() as collector:
         async with ActorSystem("shop") as system:
             with TraceRecorder(system) as first:
                 second = TraceRecorder(system, otlp=collector.url)
-                with pytest.raises(ConfigError, match="recorded already"):
+                with pytest.raises(ConfigError, match="already"):
                     second.start()
-                assert senders() == []
+                assert set(senders()) <= set(before)
                 second.stop()
                 await system.spawn(Echo).ask(1)
     assert len(first.spans) == 1

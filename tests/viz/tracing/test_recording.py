@@ -327,9 +327,9 @@ async def test_a_file_for_perfetto_has_no_overlap_in_a_row(tmp_path: Path) -> No
 
 async def test_a_system_has_one_recorder_and_options_are_checked() -> None:
     async with ActorSystem("shop") as system:
-        with TraceRecorder(system), pytest.raises(ConfigError, match="recorded already"):
+        with TraceRecorder(system), pytest.raises(ConfigError, match="already"):
             TraceRecorder(system).start()
         with pytest.raises(ConfigError, match="from 0 to 1"):
             TraceRecorder(system, sample=2)
-        with pytest.raises(ConfigError, match="the actor system"):
+        with pytest.raises(ConfigError, match="actor system"):
             TraceRecorder()
