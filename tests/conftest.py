@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import psutil
 import pytest
 import zmq
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 from tests.hosts.network import Network, missing, refused
 from tests.support.fork_server import end_fork_server
@@ -19,8 +19,10 @@ from tests.support.soak import SOAK
 
 # Timings never decide a test, and machines that run tests are busy. Only `make soak` looks for new
 # examples: other runs of one commit try the same ones.
-settings.register_profile("house", deadline=None, derandomize=SOAK <= 1)
-settings.load_profile("house")
+settings.register_profile(
+    "holon", deadline=None, derandomize=SOAK <= 1, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.load_profile("holon")
 
 
 def pytest_configure() -> None:

@@ -9,7 +9,7 @@ Combinators import this module, so it must stay quick to import: no pydantic, no
 from __future__ import annotations
 
 from collections.abc import Collection
-from math import isfinite
+from sys import float_info
 from typing import Any
 
 from holon_actors.errors import ConfigError
@@ -62,7 +62,7 @@ def check_seconds(setting: str, value: object) -> None:
 
 def check_finite_seconds(setting: str, value: Any, *, zero: bool = False) -> float:
     """Accept a finite duration above 0, or with `zero` also of 0. Return it as a float."""
-    is_valid = _is_number(value) and isfinite(value) and (value >= 0 if zero else value > 0)
+    is_valid = _is_number(value) and (value >= 0 if zero else value > 0) and value <= float_info.max
     bound = "of at least 0" if zero else "above 0"
     require(setting, value, is_valid, f"a finite number of seconds {bound}")
     return float(value)

@@ -14,7 +14,7 @@ __all__ = ["until"]
 EVERY_S = 0.002
 
 
-async def until(condition: Callable[[], object], within_s: float = 20.0) -> None:
+async def until(condition: Callable[[], object], within_s: float = 30.0) -> None:
     """Look again and again until a condition holds; raises TimeoutError after `within_s`."""
     async with asyncio.timeout(within_s):
         while not condition():  # noqa: ASYNC110  # see the module

@@ -52,7 +52,8 @@ def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
 def _warn(unknown: tuple[UnknownKey, ...], as_json: bool) -> None:
     """Name the keys of the input that no field takes, on stderr."""
     if unknown and as_json:
-        click.echo(dump_json({"unknown_keys": unknown}), err=True)
+        keys = [{"path": key.path, "meant": key.meant} for key in unknown]
+        click.echo(dump_json({"unknown_keys": keys}), err=True)
     elif unknown:
         for key in unknown:
             note(f"warning: {key}")
