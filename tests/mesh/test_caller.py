@@ -89,7 +89,7 @@ def test_who_is_refused_without_a_word_about_when_waits_a_second() -> None:
 
 def test_an_answer_of_a_later_version_is_an_error_and_no_hang() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
-        with pytest.raises(Exception, match="cannot be read"):
+        with pytest.raises(Exception, match="cannot be decoded"):
             await router.call("work")
 
     run({"a": lambda _: Answered("of-tomorrow")}, scenario)

@@ -255,7 +255,7 @@ def test_names_that_grpc_cannot_have_are_refused_at_once() -> None:
 
     with pytest.raises(ConfigError, match="parameter 'größe'"):
         GrpcServer(flows=[umlaut])
-    with pytest.raises(ConfigError, match="'a_b' and 'aB' apart"):
+    with pytest.raises(ConfigError, match="'a_b' and 'aB'"):
         GrpcServer(flows=[twice])
     with pytest.raises(ConfigError, match="a package and a name"):
         GrpcServer(flows=[single], service="Flows")
