@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
 import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -28,6 +29,9 @@ from tests.mesh.processes import REPOSITORY
 
 __all__ = ["CLUSTERS", "Own"]
 
+# Ray would put a token into the cluster's own home directory, where clients do not find it. One for
+# the whole process, as a client reads its token only once.
+RAY_TOKEN = {"RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN": secrets.token_hex(32)}
 SLOTS = 2
 FLOWS = Path(__file__).with_name("backend_flows.py")
 
@@ -110,7 +114,9 @@ class Foreign:
         self.process = subprocess.Popen(
             [sys.executable, "-m", "tests.distributed.foreign_cluster", kind],
             cwd=REPOSITORY,
-            env=os.environ | {"PYTHONPATH": f"{REPOSITORY}:{REPOSITORY / 'transports'}"},
+            env=os.environ
+            | RAY_TOKEN
+            | {"PYTHONPATH": f"{REPOSITORY}:{REPOSITORY / 'transports'}"},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -122,7 +128,7 @@ class Foreign:
     def coordinator(self, patch: pytest.MonkeyPatch) -> Coordinator:
         if self.kind == "dask":
             return Coordinator(backend=f"dask://{self.address}")
-        for name, value in {**LOOPBACK, "RAY_ADDRESS": self.address}.items():
+        for name, value in {**LOOPBACK, **RAY_TOKEN, "RAY_ADDRESS": self.address}.items():
             patch.setenv(name, value)
         return Coordinator(backend="ray://auto")
 

@@ -8,4 +8,4 @@ from tests.support.soak import runs
 
 __all__ = ["some_examples"]
 
-some_examples = settings(max_examples=runs(100, quick=20))
+some_examples = settings(max_examples=runs(100, quick=10))

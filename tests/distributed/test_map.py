@@ -15,6 +15,7 @@ from holon_actors.distributed import Coordinator
 from holon_actors.distributed.client.client import CoordinatorClient
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster
+from tests.support.soak import SOAK
 
 
 @flow
@@ -71,7 +72,7 @@ def test_an_endless_input_is_read_a_bounded_way_ahead() -> None:
             async for result in results:
                 if result == 1_000:
                     break
-            await asyncio.sleep(60.0)
+            await asyncio.sleep(60.0 if SOAK else 10.0)
             assert len(read) < 1_000
 
     run_cluster(scenario, FLOWS)

@@ -108,7 +108,7 @@ async def within_reason(sim: Simulation, *uses: Coroutine[Any, Any, None]) -> No
 
 
 async def end_faults(sim: Simulation) -> None:
-    await asyncio.sleep(20)
+    await asyncio.sleep(20 if SOAK else 6)
     await sim.calm()
 
 
@@ -144,7 +144,7 @@ class Cluster:
 
     async def restart_in_turn(self) -> None:
         """End one node after the other in an orderly way, and start it again."""
-        for name in self.sim.rng.sample(COORDINATORS + WORKERS, 6):
+        for name in self.sim.rng.sample(COORDINATORS + WORKERS, 6 if SOAK else 3):
             await asyncio.sleep(self.sim.draw("until a node is ended", 1_000) / 1_000)
             self.signals[name].set()
             await asyncio.sleep(1.5)
@@ -170,7 +170,7 @@ class Cluster:
 
     async def lose_disk(self) -> None:
         """Let a coordinator begin again without its disk: it has to stay out."""
-        await asyncio.sleep(self.sim.draw("until a disk is lost", 20))
+        await asyncio.sleep(self.sim.draw("until a disk is lost", 20 if SOAK else 6))
         name = COORDINATORS[self.sim.draw("whose disk", 3)]
         if self.sim.nodes[name] != "crashed":
             self.sim.crash(name)
@@ -210,7 +210,7 @@ async def losing_coordinators(sim: Simulation) -> None:
 async def restarting(sim: Simulation) -> None:
     calls.clear()
     cluster = Cluster(sim)
-    data = list(range(600))
+    data = list(range(600 if SOAK else 200))
     async with CoordinatorClient(URLS, system=sim.node("client")) as client:
 
         async def cut_unevenly() -> None:
@@ -219,7 +219,9 @@ async def restarting(sim: Simulation) -> None:
             assert await job == data
 
         async def submit_one(x: int) -> None:
-            await asyncio.sleep(sim.draw("until it is submitted", 12_000) / 1_000)
+            await asyncio.sleep(
+                sim.draw("until it is submitted", 12_000 if SOAK else 6_000) / 1_000
+            )
             job = await client.submit(double, x)
             if x % 2:
                 job.cancel()
@@ -266,7 +268,7 @@ def test_results_that_stay_at_their_workers_are_there_once_too(
 
 @pytest.mark.parametrize("scenario", [losing_workers, losing_coordinators, restarting, paying])
 def test_each_result_is_there_once_whatever_fails(scenario: Any) -> None:
-    explore(scenario, seeds=RUNS, faults=FAULTS, shrink_s=0.0)
+    explore(scenario, seeds=RUNS, faults=FAULTS, shrink_s=0.0, check_determinism=SOAK > 0)
 
 
 def test_a_client_that_knows_one_coordinator_finds_the_one_that_leads() -> None:

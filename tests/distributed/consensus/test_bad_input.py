@@ -203,7 +203,7 @@ def test_no_request_whatsoever_harms_a_member() -> None:
             group.groups["a"]._ref.tell(request, group.groups["b"]._ref)
         await settle(group)
 
-    for seed in range(runs(20, quick=4)):
+    for seed in range(runs(20, quick=2)):
         Simulation(seed).run(scenario)
 
 
@@ -393,7 +393,7 @@ def test_a_log_with_a_wrong_bit_is_refused_and_left_alone() -> None:
             await again(sim).start()
         assert contents(sim) == before
 
-    for seed in range(runs(20, quick=4)):
+    for seed in range(runs(20, quick=2)):
         Simulation(seed).run(scenario)
 
 
@@ -434,7 +434,7 @@ def test_a_log_that_is_cut_off_is_refused_or_read_up_to_the_cut() -> None:
             assert values == list(range(len(values)))
             await member.close()
 
-    for seed in range(runs(20, quick=4)):
+    for seed in range(runs(20, quick=2)):
         Simulation(seed).run(scenario)
 
 

@@ -41,7 +41,7 @@ from holon_actors.distributed.consensus.member.core_answers import pass_answers_
 from holon_actors.distributed.consensus.wire.requests import Reads, Submit, whole_refusal
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup, with_core
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 
 Scenario = Callable[[Simulation, SimGroup], Awaitable[None]]
 
@@ -201,7 +201,7 @@ def test_a_leader_that_stood_still_has_lost_its_lease() -> None:
         (outcome,) = answers.outcomes
         assert type(outcome) is Refusal or value_of(outcome) == [1, 2]
 
-    for seed in range(runs(20, quick=4)):
+    for seed in range(runs(20, quick=2)):
         Simulation(seed).run(scenario)
 
 
@@ -628,7 +628,7 @@ def test_a_lease_lives_as_long_as_it_was_given_and_then_ends(disturbance: str) -
             if disturbance == "long idle":
                 away = next(name for name in group.members if name != group.leader)
                 sim.crash(away)
-                await asyncio.sleep(100)
+                await asyncio.sleep(100 if SOAK else 20)
                 sim.restart(away)
                 await group.groups[group.leader].transfer_leadership()
                 await eventually(lambda: group.leader)

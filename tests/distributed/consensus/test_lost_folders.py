@@ -20,7 +20,7 @@ from holon_actors.testing import (
 )
 from tests.distributed.consensus.kit import SimGroup
 from tests.distributed.consensus.test_simulated import RUNS, History, Logs, calm, serves, work
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 
 
 async def scenario(sim: Simulation) -> None:
@@ -122,10 +122,12 @@ async def replaced_at_once(sim: Simulation) -> None:
 
 
 def test_a_dead_member_can_be_replaced_at_once_under_its_name() -> None:
-    explore(replaced_at_once, seeds=runs(10, quick=2), shrink_s=0.0)
+    explore(replaced_at_once, seeds=runs(10, quick=1), shrink_s=0.0, check_determinism=SOAK > 0)
 
 
-@pytest.mark.parametrize("part", range(2))
+@pytest.mark.parametrize("part", range(2 if SOAK else 1))
 def test_who_has_lost_its_folder_is_found_out_and_nothing_else_is_lost(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)
-    explore(scenario, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0)
+    explore(
+        scenario, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0, check_determinism=SOAK > 0
+    )

@@ -213,19 +213,25 @@ async def serves(sim: Simulation, group: SimGroup, history: History) -> None:
     await eventually(lambda: group.alike, within=60.0)
 
 
-@pytest.mark.parametrize("part", range(8 if SOAK else 3))
+@pytest.mark.parametrize("part", range(8 if SOAK else 2))
 def test_a_history_is_linearizable_under_any_mix_of_faults(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)
-    explore(scenario, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0)
+    explore(
+        scenario, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0, check_determinism=SOAK > 0
+    )
 
 
 @pytest.mark.parametrize("part", range(2 if SOAK else 1))
 def test_a_history_is_linearizable_while_disks_hang(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)
-    explore(hanging, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0)
+    explore(
+        hanging, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0, check_determinism=SOAK > 0
+    )
 
 
 @pytest.mark.parametrize("part", range(2 if SOAK else 1))
 def test_a_history_is_linearizable_while_members_come_and_go(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)
-    explore(changing, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0)
+    explore(
+        changing, seeds=seeds, faults=FaultPlan.swarm(), shrink_s=0.0, check_determinism=SOAK > 0
+    )

@@ -18,7 +18,7 @@ from tests.distributed.consensus.cluster.running import run
 from tests.distributed.consensus.cluster.violations import LivenessViolation, SafetyViolation
 from tests.support.soak import runs
 
-EXAMPLES = runs(25, quick=10)
+EXAMPLES = runs(25, quick=5)
 EVENTS = 150
 
 choices = st.randoms(use_true_random=False)

@@ -14,8 +14,8 @@ from tests.distributed.consensus.cluster.parallel import processes, sweep_on
 from tests.distributed.consensus.cluster.running import Failure, Report, replay, run_seed, sweep
 from tests.support.soak import SOAK, runs
 
-SEEDS = runs(20_000, quick=200)
-CHUNKS = 20 if SOAK else 4
+SEEDS = runs(20_000, quick=100)
+CHUNKS = 20 if SOAK else 2
 
 Sweep = Callable[[range], tuple[Report, list[Failure]]]
 

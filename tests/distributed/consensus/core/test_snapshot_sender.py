@@ -24,6 +24,7 @@ from holon_actors.distributed.consensus.core.messages import (
 from holon_actors.distributed.consensus.core.settings import CoreSettings
 from tests.distributed.consensus.core.kit import Cluster, meta_of
 from tests.distributed.examples import some_examples
+from tests.support.soak import SOAK
 
 SMALL = CoreSettings(trailing_entries=0, chunk_bytes=4, chunks_inflight_max=3)
 
@@ -434,8 +435,8 @@ def sent_over_a_line(cluster: Cluster, bytes_a_tick: int, ticks: int) -> list[in
     [
         (10, 1 << 20, 128 << 10),
         (50, 4 << 20, 512 << 10),
-        (100, 20 << 20, 1 << 20),
-        (8_000, 20 << 20, 1 << 20),
+        (100, (20 if SOAK else 8) << 20, 1 << 20),
+        (8_000, (20 if SOAK else 8) << 20, 1 << 20),
     ],
 )
 def test_chunks_are_as_large_as_the_line_takes_without_keeping_heartbeats_waiting(

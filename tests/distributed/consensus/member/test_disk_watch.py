@@ -15,7 +15,7 @@ from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.testing import DiskProfile, Simulation, eventually
 from holon_actors.testing.delays import Constant
 from tests.distributed.consensus.kit import SMALL, SimGroup, with_core
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 
 ELECTION_S = SMALL.election_s
 
@@ -34,7 +34,7 @@ def test_clients_go_on_with_the_others_when_the_disk_of_the_leader_hangs(seed: i
         async with group.client() as client, asyncio.timeout(200):
             leader = await led(sim, client, group)
             disk = sim.disk(leader)
-            working, disk.profile = disk.profile, DiskProfile(sync=Constant(60.0))
+            working, disk.profile = disk.profile, DiskProfile(sync=Constant(60.0 if SOAK else 15.0))
             began = sim.time()
             calls = [client.propose(["append", "log", n], timeout=30) for n in range(20)]
             await asyncio.gather(*calls, client.read("x", timeout=30, lease=True))
@@ -43,10 +43,10 @@ def test_clients_go_on_with_the_others_when_the_disk_of_the_leader_hangs(seed: i
             assert sorted(await client.read("log", timeout=1)) == [*range(20)]
             status = group.groups[leader].status()
             assert (status.role, status.waiting) == ("follower", 0)
-            await asyncio.sleep(30)
+            await asyncio.sleep(30 if SOAK else 5)
             assert group.leader != leader
             disk.profile = working
-            await asyncio.sleep(30)
+            await asyncio.sleep(30 if SOAK else 5)
             await eventually(lambda: group.alike, within=30)
 
     Simulation(seed=seed).run(scenario)
@@ -92,7 +92,7 @@ def test_a_sole_member_waits_for_its_disk_and_goes_on_reading() -> None:
         async with group.client() as client, asyncio.timeout(200):
             await led(sim, client, group)
             disk = sim.disk("a")
-            working, disk.profile = disk.profile, DiskProfile(sync=Constant(60.0))
+            working, disk.profile = disk.profile, DiskProfile(sync=Constant(60.0 if SOAK else 15.0))
             writing = asyncio.ensure_future(client.propose(["append", "y", 1], timeout=100))
             await asyncio.sleep(10)
             disk.profile = working

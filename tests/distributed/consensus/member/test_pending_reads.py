@@ -16,6 +16,7 @@ from holon_actors.distributed.consensus.member.pending_reads import PendingReads
 from holon_actors.distributed.consensus.wire.requests import WaitingRead, whole_refusal
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup, with_core
+from tests.support.soak import runs
 
 
 class Patient(Registers):
@@ -40,7 +41,7 @@ def with_patient(scenario: Any, settings: Any = SMALL) -> Any:
             await scenario(sim, group, client)
 
     def test() -> None:
-        for seed in range(3):
+        for seed in range(runs(3, quick=1)):
             Simulation(seed=seed).run(run)
 
     return test

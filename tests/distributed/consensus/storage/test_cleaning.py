@@ -8,6 +8,7 @@ from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.storage import LogStore, StoreBroken, StoreSettings
 from holon_actors.testing.profiles import DiskProfile
 from tests.distributed.consensus.storage.kit import CONFIGURATION, entries, genesis, record
+from tests.support.soak import runs
 from tests.testing.disk_kit import run
 
 SETTINGS = StoreSettings(segment_bytes=4_000, fill_bytes=0)
@@ -55,7 +56,7 @@ def test_a_hundred_silent_groups_do_not_keep_the_log():
     run(main)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(runs(12, quick=4)))
 def test_a_crash_at_any_point_of_it_loses_nothing(seed):
     async def main(disk):
         rng = random.Random(seed)

@@ -7,6 +7,7 @@ from holon_actors.distributed.consensus.storage import LogStore, StoreSettings
 from holon_actors.storage import StorageError
 from holon_actors.testing.profiles import DiskProfile
 from tests.distributed.consensus.storage.kit import CONFIGURATION, entries, genesis, record
+from tests.support.soak import runs
 from tests.testing.disk_kit import run
 
 ONE_EACH = StoreSettings(segment_bytes=1, fill_bytes=0)
@@ -28,7 +29,7 @@ async def killed(disk, settings: StoreSettings) -> None:
 
 @pytest.mark.parametrize("settings", [StoreSettings(fill_bytes=0), ONE_EACH])
 @pytest.mark.parametrize("verb", ["sync", "sync_names"])
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(runs(8, quick=3)))
 def test_nothing_goes_before_what_takes_its_place_is_durable(settings, verb, seed):
     async def main(disk):
         disk.profile = DiskProfile(survival=0.5)

@@ -19,7 +19,7 @@ from holon_actors.testing.delays import Uniform
 from holon_actors.testing.disk import SimDisk
 from holon_actors.testing.profiles import DiskProfile
 from tests.distributed.consensus.storage.kit import Author, Ledger
-from tests.support.soak import runs
+from tests.support.soak import SOAK, runs
 from tests.testing.disk_kit import run
 
 GROUPS = ("one", "two", "three")
@@ -45,7 +45,7 @@ def lives(rng: random.Random) -> DiskProfile:
 
 @pytest.mark.parametrize("block", range(runs(4, quick=1)))
 def test_after_a_crash_what_was_acknowledged_is_there_and_nothing_without_what_came_before(block):
-    for seed in range(block * 20, block * 20 + 20):
+    for seed in range(block * 20, block * 20 + (20 if SOAK else 10)):
         rng = random.Random(seed)
         settings = drawn_settings(rng)
 
@@ -73,7 +73,7 @@ def test_after_a_crash_what_was_acknowledged_is_there_and_nothing_without_what_c
 
 @pytest.mark.parametrize("block", range(runs(4, quick=1)))
 def test_a_bit_that_flips_in_what_was_durable_is_refused_and_changes_nothing(block):
-    for seed in range(block * 20, block * 20 + 20):
+    for seed in range(block * 20, block * 20 + (20 if SOAK else 10)):
         rng = random.Random(seed)
         settings = drawn_settings(rng)
 
@@ -107,7 +107,7 @@ def test_a_bit_that_flips_in_what_was_durable_is_refused_and_changes_nothing(blo
 
 @pytest.mark.parametrize("block", range(runs(4, quick=1)))
 def test_once_a_verb_has_failed_nothing_is_acknowledged_and_nothing_acknowledged_is_lost(block):
-    for seed in range(block * 20, block * 20 + 20):
+    for seed in range(block * 20, block * 20 + (20 if SOAK else 10)):
         rng = random.Random(seed)
         settings = drawn_settings(rng)
 
@@ -148,7 +148,7 @@ def test_once_a_verb_has_failed_nothing_is_acknowledged_and_nothing_acknowledged
 
 @pytest.mark.parametrize("block", range(runs(4, quick=1)))
 def test_members_that_write_and_wait_at_the_same_time_lose_nothing_that_was_acknowledged(block):
-    for seed in range(block * 20, block * 20 + 20):
+    for seed in range(block * 20, block * 20 + (20 if SOAK else 10)):
         rng = random.Random(seed)
         settings = drawn_settings(rng)
 

@@ -11,6 +11,7 @@ from holon_transports.codec import dumps, loads
 from holon_actors.distributed.consensus.errors import CommandFailed, NoLeader, NotYet, QueryFailed
 from holon_actors.distributed.consensus.machines.key_value import KeyValue
 from holon_actors.testing import Simulation
+from tests.support.soak import runs
 
 
 class LocalGroup:
@@ -72,7 +73,7 @@ def in_simulation():
             left = [task for task in asyncio.all_tasks() if task is not asyncio.current_task()]
             assert not [task for task in left if "_keep" in str(task)], "a task was left running"
 
-        for seed in range(5):
+        for seed in range(runs(5, quick=1)):
             Simulation(seed=seed).run(begin)
 
     return run

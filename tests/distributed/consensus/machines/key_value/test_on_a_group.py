@@ -61,7 +61,7 @@ def test_a_lock_is_held_over_a_crash_of_the_leader(seed):
             kv = KeyValue.client(client, timeout=30.0)
             async with kv.lock("door", ttl=10.0) as token:
                 sim.crash(await cluster.leader())
-                await asyncio.sleep(60.0)
+                await asyncio.sleep(60.0 if SOAK else 15.0)
                 assert await kv.put("by", token) == 1
             assert await kv.get("by") == token == 1
 
@@ -211,4 +211,5 @@ def test_watches_and_locks_hold_under_any_mix_of_faults(seed):
         seeds=range(seed * 3, seed * 3 + (3 if SOAK else 1)),
         faults=FaultPlan.swarm(),
         shrink_s=0.0,
+        check_determinism=SOAK > 0,
     )
