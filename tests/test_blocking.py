@@ -33,6 +33,7 @@ from holon_actors import (
 )
 from holon_actors.actors.kernel import _thread_asks
 from holon_actors.blocking import ActorSystem, BlockedLoop, Debugger, Engine
+from tests.actors.kit import PATIENT
 from tests.support.forks import in_fork
 
 
@@ -73,10 +74,10 @@ def add(x: int, y: int) -> int:
 
 
 def test_an_actor_is_told_and_asked_without_await() -> None:
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         account = system.spawn(Account, 10, name="ada")
         account.tell(Deposit(5))
-        assert account.ask(Balance(), timeout=1.0) == 15
+        assert account.ask(Balance(), timeout=30) == 15
         assert account.path == "/user/ada"
         assert system.lookup("/user/ada") == account
         assert system.ref(str(account.address)) == account
@@ -84,7 +85,7 @@ def test_an_actor_is_told_and_asked_without_await() -> None:
 
 
 def test_an_ask_ends_with_the_errors_of_the_async_one() -> None:
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         account = system.spawn(Account)
         with pytest.raises(AskTimeout):
             account.ask(Never(), timeout=0.01)
@@ -107,16 +108,16 @@ def test_send_waits_for_room() -> None:
             if self.handled == 10:
                 reported.set()
 
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         slow = system.spawn(Slow, mailbox=Bounded(1))
         for n in range(10):
             slow.send(n)
-        assert reported.wait(10)
+        assert reported.wait(30)
         assert system.statistics().dead_letters == 0
 
 
 def test_events_reach_a_blocking_reader() -> None:
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         letters = system.events.stream(DeadLetter)
         account = system.spawn(Account)
         account.kill()
@@ -131,14 +132,14 @@ def test_blocking_inside_the_systems_own_loop_is_refused() -> None:
         def receive(self, message: Any, sender: Any) -> Any:
             return message.ask(Balance())
 
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         account = system.spawn(Account)
         with pytest.raises(BlockedLoop):
             system.spawn(Nosy).ask(account)
 
 
 def test_a_pool_answers() -> None:
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         pool = system.spawn_pool(Account, 7, size=2, routing="broadcast")
         assert pool.ask(Balance()) == [7, 7]
 
@@ -147,7 +148,7 @@ def test_flows_run_on_a_blocking_engine() -> None:
     with Engine(max_concurrency=2) as engine:
         assert engine.execute(add, (5, 3)) == 8
         execution = engine.submit(add, {"x": 1, "y": 2})
-        assert execution.result(timeout=5.0) == 3
+        assert execution.result(timeout=30) == 3
         assert execution.status == "succeeded"
         assert engine.future(add, (2, 2)).result() == 4
         with pytest.raises(FlowInputError):
@@ -160,7 +161,7 @@ def test_a_flow_is_debugged_without_await() -> None:
     def inc(x: int) -> int:
         return x + 1
 
-    with Debugger(inc | inc, timeout=20) as debugger:
+    with Debugger(inc | inc, timeout=30) as debugger:
         inner = debugger.set_breakpoint("inc")
         assert debugger.run(1).value == 1
         assert debugger.step_over().value == 2
@@ -202,7 +203,7 @@ def test_an_execution_can_be_cancelled() -> None:
 
 def test_nothing_runs_on_after_the_block() -> None:
     before = set(threading.enumerate())
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         system.spawn(Account, dispatcher="thread").ask(Balance())
     with Engine() as engine:
         engine.execute(add, (1, 1))
@@ -264,8 +265,8 @@ class Opened(Account):
 
 def test_systems_that_listen_reach_one_another_without_await() -> None:
     with (
-        ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False) as one,
-        ActorSystem("two", bind="tcp://127.0.0.1:0", attach=False) as two,
+        ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as one,
+        ActorSystem("two", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as two,
     ):
         account = two.spawn(Account, 10, name="ada")
         assert two.endpoint is not None
@@ -277,17 +278,18 @@ def test_systems_that_listen_reach_one_another_without_await() -> None:
         spawned = one.spawn_remote(f"tcp://{two.endpoint}", Opened, 3, name="bob")
         assert spawned.ask(Balance()) == 3
         assert two.lookup("/user/bob") is not None
-        gone = one.ref("holon://three@127.0.0.1:9/user/x")
+    with ActorSystem("hasty", heartbeat=0.2) as hasty:
+        gone = hasty.ref("holon://three@127.0.0.1:9/user/x")
         with pytest.raises(NodeUnreachable):
             gone.ask(Balance(), timeout=30)
 
 
 def test_a_cluster_is_joined_and_left_without_await() -> None:
     with (
-        ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False) as one,
-        ActorSystem("two", bind="tcp://127.0.0.1:0", attach=False) as two,
+        ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as one,
+        ActorSystem("two", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as two,
     ):
-        one.cluster.join(f"tcp://{two.endpoint}")
+        one.cluster.join(f"tcp://{two.endpoint}", 30)
         assert {(m.name, m.state) for m in one.cluster.members} == {
             ("one", "alive"),
             ("two", "alive"),
@@ -299,7 +301,7 @@ def test_a_cluster_is_joined_and_left_without_await() -> None:
 
 
 def test_a_system_that_cannot_listen_leaves_no_thread_behind() -> None:
-    with ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False) as one:
+    with ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as one:
         with pytest.raises(EndpointInUse):
             ActorSystem("two", bind=f"tcp://{one.endpoint}", attach=False)
         assert "holon-blocking two" not in [thread.name for thread in threading.enumerate()]
@@ -307,17 +309,17 @@ def test_a_system_that_cannot_listen_leaves_no_thread_behind() -> None:
 
 FORKED: dict[str, Callable[[ActorSystem, Any, Engine], Any]] = {
     "spawn": lambda system, ref, engine: system.spawn(Account),
-    "ask": lambda system, ref, engine: ref.ask(Balance(), timeout=1.0),
+    "ask": lambda system, ref, engine: ref.ask(Balance(), timeout=30),
     "ask_future": lambda system, ref, engine: ref.ask_future(Balance()),
-    "wait_stopped": lambda system, ref, engine: ref.wait_stopped(1.0),
+    "wait_stopped": lambda system, ref, engine: ref.wait_stopped(30),
     "stop": lambda system, ref, engine: ref.stop(),
-    "shutdown": lambda system, ref, engine: system.shutdown(timeout=1.0),
+    "shutdown": lambda system, ref, engine: system.shutdown(timeout=30),
     "with system": lambda system, ref, engine: system.__exit__(None, None, None),
-    "execute": lambda system, ref, engine: engine.execute(add, (1, 2), timeout=1.0),
+    "execute": lambda system, ref, engine: engine.execute(add, (1, 2), timeout=30),
     "submit": lambda system, ref, engine: engine.submit(add, (1, 2)),
     "future": lambda system, ref, engine: engine.future(add, (1, 2)),
     "stats": lambda system, ref, engine: engine.stats(),
-    "shutdown engine": lambda system, ref, engine: engine.shutdown(timeout=1.0),
+    "shutdown engine": lambda system, ref, engine: engine.shutdown(timeout=30),
     "with engine": lambda system, ref, engine: engine.__exit__(None, None, None),
 }
 
@@ -328,7 +330,7 @@ def test_every_call_in_a_forked_process_fails_at_once_and_names_the_fork() -> No
         ref = system.spawn(Account)
         for verb, use in FORKED.items():
             text = in_fork(partial(use, system, ref, engine))
-            assert f"SystemNotRunning: web was made in process {os.getpid()}, and" in text, verb
+            assert f"SystemNotRunning: web was created in process {os.getpid()}, and" in text, verb
         assert in_fork(lambda: ref.tell(Deposit(1))) == "None"
         error = KeyError()
         assert in_fork(lambda: system.__exit__(KeyError, error, None)) == "None"
@@ -338,11 +340,11 @@ def test_every_call_in_a_forked_process_fails_at_once_and_names_the_fork() -> No
 
 
 def test_an_ask_that_does_not_block_keeps_its_place() -> None:
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         account = system.spawn(Account)
         before = account.ask_future(Balance())
         account.tell(Deposit(5))
-        assert before.result(10) == 0
+        assert before.result(30) == 0
         assert account.ask(Balance()) == 5
         never = account.ask_future(Never())
         assert never.cancel()
@@ -365,7 +367,7 @@ class Interrupter(Actor):
 
 
 def test_a_ctrl_c_ends_the_wait_for_an_answer() -> None:
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         late = system.events.stream(LateAnswer)
         ref = system.spawn(Interrupter, dispatcher="thread")
         with pytest.raises(KeyboardInterrupt):
@@ -384,7 +386,7 @@ def test_a_ctrl_c_right_after_the_message_was_sent_ends_the_ask(
         asks.append(arguments[-1])
         raise KeyboardInterrupt
 
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         account = system.spawn(Account)
         with monkeypatch.context() as patch:
             patch.setattr(_thread_asks, "post_ask", post_and_interrupt)
@@ -395,7 +397,7 @@ def test_a_ctrl_c_right_after_the_message_was_sent_ends_the_ask(
 
 
 def test_an_actor_drains_and_is_waited_for() -> None:
-    with ActorSystem("bank") as system:
+    with ActorSystem("bank", **PATIENT) as system:
         account = system.spawn(Account, dispatcher="thread")
         with pytest.raises(TimeoutError):
             account.wait_stopped(timeout=0.01)
@@ -403,6 +405,6 @@ def test_an_actor_drains_and_is_waited_for() -> None:
             account.tell(Deposit(1))
         balance = account.ask_future(Balance())
         account.stop(drain=True)
-        assert account.wait_stopped(timeout=10) == "stopped"
+        assert account.wait_stopped(timeout=30) == "stopped"
         assert balance.result(0) == 100
     assert account.wait_stopped() == "stopped"

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from holon_actors import ActorSystem
+from tests.actors.kit import PATIENT
 
 
 @pytest.fixture(autouse=True)
@@ -17,7 +18,7 @@ def no_thread_is_left() -> Iterator[None]:
     yield
     left = [t for t in threading.enumerate() if t not in before and not _of_asyncio(t)]
     for thread in left:
-        thread.join(5)
+        thread.join(30)
     assert not [thread for thread in left if thread.is_alive()]
 
 
@@ -28,7 +29,7 @@ def _of_asyncio(thread: threading.Thread) -> bool:
 @pytest.fixture
 async def system() -> AsyncIterator[ActorSystem]:
     """A running system. Actors that the test leaves waiting are killed at the end."""
-    async with ActorSystem("test") as system:
+    async with ActorSystem("test", **PATIENT) as system:
         yield system
         for actor in system.snapshot():
             ref = system.lookup(actor.path)

@@ -13,6 +13,9 @@ from typing import Any
 from holon_actors import Actor, ActorRef, ActorSystem, ActorTerminated, Request, message
 from tests.support.virtual_time import run_virtual
 
+# Options of a system on real time, with which no limit expires on a busy machine.
+PATIENT: dict[str, Any] = {"heartbeat": 20.0, "ask_timeout": 30.0, "slow_handler": 60.0}
+
 
 @message
 class Ping(Request[str]):
@@ -139,8 +142,8 @@ async def ended(system: ActorSystem, *refs: ActorRef[Any]) -> None:
     heard.subscription.cancel()
 
 
-async def until(condition: Callable[[], object]) -> None:
-    """Wait until a condition is true. The time limit of the test ends the wait."""
+async def turns_until(condition: Callable[[], object]) -> None:
+    """Let the loop turn until a condition is true. The time limit of the test ends the wait."""
     while not condition():  # noqa: ASYNC110  # there is no event to wait for
         await asyncio.sleep(0)
 

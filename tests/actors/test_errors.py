@@ -90,7 +90,7 @@ def test_the_text_of_an_end_has_the_failure_as_far_as_it_is_short() -> None:
     texts = {
         ValueError("first\nsecond"): "(failed): ValueError: first",
         ValueError(): "(failed): ValueError",
-        Mute(): "(failed): Mute: (its text cannot be had: KeyError)",
+        Mute(): "(failed): Mute: (str() of the error raised KeyError)",
     }
     for error, text in texts.items():
         assert str(ActorStopped(ADA, "failed", error)).endswith(text)

@@ -9,7 +9,7 @@ from holon_actors import Actor, ActorRef, ActorSystem
 from holon_actors.actors import metrics
 from holon_actors.actors.metrics import read_system
 from holon_actors.telemetry.metric_values import Distribution
-from tests.actors.kit import Boom, Echo, Scripted, until
+from tests.actors.kit import PATIENT, Boom, Echo, Scripted, turns_until
 from tests.support.account import Account, Balance
 
 
@@ -45,7 +45,7 @@ async def test_unread_messages_and_their_age_are_summed_by_class(system: ActorSy
     for ref in refs:
         for number in range(4):
             ref.tell(number)
-    await until(lambda: len(let_go) == 2)
+    await turns_until(lambda: len(let_go) == 2)
     readings = read_system(system)
     assert readings.value(metrics.ACTORS, "Scripted") == 2
     assert readings.value(metrics.UNREAD, "Scripted") == 6
@@ -91,7 +91,10 @@ async def test_restarts_failures_and_dead_letters_are_counted(system: ActorSyste
 
 async def test_links_to_other_nodes_are_named_by_their_peer() -> None:
     here, there = "inproc://metrics-here", "inproc://metrics-there"
-    async with ActorSystem("here", bind=here) as one, ActorSystem("there", bind=there) as other:
+    async with (
+        ActorSystem("here", bind=here, **PATIENT) as one,
+        ActorSystem("there", bind=there, **PATIENT) as other,
+    ):
         echo = other.spawn(Echo, name="echo")
         await one.ref(str(echo.address)).ask("hello")
         readings = read_system(one)
@@ -113,5 +116,5 @@ async def test_an_actor_in_a_process_is_counted_under_its_own_class(system: Acto
     readings = read_system(system)
     assert readings.value(metrics.ACTORS, "Account") == 1
     assert readings.value(metrics.RESTARTS, "Account") == 1
-    await until(lambda: handled(system, "Account") > 0)
+    await turns_until(lambda: handled(system, "Account") > 0)
     assert "ProcessProxy" not in readings.text()

@@ -32,6 +32,7 @@ from holon_actors import (
     Unbounded,
 )
 from tests.actors.kit import Boom
+from tests.support.soak import runs
 
 ACTORS = 3
 
@@ -164,7 +165,9 @@ async def play(system: ActorSystem, refs: list[ActorRef[Any]], steps: list[Any])
 
 @pytest.mark.parametrize("dispatcher", ["loop", "thread"])
 @settings(
-    max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
+    max_examples=runs(60, quick=15),
+    deadline=None,
+    suppress_health_check=[HealthCheck.function_scoped_fixture],
 )
 @given(steps=st.lists(STEPS, max_size=40), mailbox=MAILBOXES, policy=POLICIES)
 def test_every_message_has_exactly_one_fate_and_keeps_its_order(
@@ -205,12 +208,12 @@ ASKS = st.lists(
 )
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=runs(60, quick=15), deadline=None)
 @given(asks=ASKS, mailbox=MAILBOXES, policy=POLICIES)
 def test_every_ask_ends_as_its_message_did(asks: list[Any], mailbox: Any, policy: Any) -> None:
     async def ask(ref: ActorRef[Any], message: Numbered) -> None:
         try:
-            answer = await ref.ask(message, timeout=5.0)
+            answer = await ref.ask(message, timeout=30)
         except Boom as error:
             answers[message.n] = error.args[0] if message.fails else None
         except (ActorStopped, MailboxFull):

@@ -295,5 +295,5 @@ def test_a_spawn_from_a_thread_after_the_event_loop_has_closed_says_so() -> None
 
 async def test_a_shutdown_may_be_awaited_on_another_event_loop(system: ActorSystem) -> None:
     ref = system.spawn(Echo)
-    report = await asyncio.to_thread(lambda: asyncio.run(system.shutdown(5)))
+    report = await asyncio.to_thread(lambda: asyncio.run(system.shutdown(30)))
     assert report == ShutdownReport((ref.path,), ())

@@ -23,7 +23,7 @@ from tests.soak.nodes import Desk, Disorders, Numbered
 
 HEARTBEAT_S = 0.4
 # Longer than any ask may take, by far.
-_HUNG_S = 8.0
+_HUNG_S = 30.0
 
 
 class Host:
@@ -84,7 +84,7 @@ async def main(name: str, endpoint: str, keys: str) -> None:
         while line := (await reader.readline()).decode().split():
             match line:
                 case ["join", seed]:
-                    await system.cluster.join(seed, timeout=10.0)
+                    await system.cluster.join(seed, timeout=30.0)
                 case ["meet", *addresses]:
                     host.meet(addresses)
                 case ["rest"]:

@@ -218,7 +218,7 @@ def test_a_way_to_pickle_that_the_program_has_registered_is_used() -> None:
 
 
 def test_what_is_no_exception_is_refused() -> None:
-    with pytest.raises(TypeError, match="no exception"):
+    with pytest.raises(TypeError, match="not an exception"):
         unpack_error((pickle.dumps("boo"),))
 
 

@@ -228,6 +228,6 @@ def test_a_watch_reports_changes_only() -> None:
 
 async def test_a_record_is_awaited_by_nobody(caplog: pytest.LogCaptureFixture) -> None:
     """Records that are sent between two messages arrive by themselves."""
-    async with ActorSystem("logs") as system:
+    async with ActorSystem("logs", ask_timeout=30.0) as system:
         system.spawn(Calling, dispatcher="process").tell(["log_at_all_levels", []])
         await until(lambda: messages(caplog) == ["at 30"])

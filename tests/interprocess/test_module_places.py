@@ -62,7 +62,7 @@ async def test_an_actor_of_a_flow_file_gets_its_neighbours_in_a_process(tmp_path
     )
     (tmp_path / "third/dock/actor.py").write_text(actor)
     marker = load_flow(str(tmp_path / "third/dock/actor.py"))()
-    async with ActorSystem("one") as system:
+    async with ActorSystem("one", ask_timeout=30.0) as system:
         ref = system.spawn(marker, dispatcher="process")
         assert await ref.ask("?", timeout=30) == "thirddock.mark"
 

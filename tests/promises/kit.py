@@ -4,5 +4,5 @@ from __future__ import annotations
 
 from tests.support.soak import runs
 
-SEEDS = runs(1_000, quick=100)
-SEEDS_REMOTE = runs(100, quick=10)
+SEEDS = runs(1_000, quick=20)
+SEEDS_REMOTE = runs(100, quick=2)

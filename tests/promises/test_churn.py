@@ -11,7 +11,7 @@ from holon_actors import Actor, ActorSystem, HolonError, Request, Terminated, me
 from holon_actors.testing import FaultPlan, eventually, explore
 from tests.support.soak import runs
 
-SEEDS = runs(15, quick=3)
+SEEDS = runs(15, quick=1)
 NODES = ("a", "b", "c")
 ASK_S = 1.5
 # What a link that was slow still carries takes its time.

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 
 from holon_actors.storage import _direct_io as module
 from holon_actors.storage._direct_io import ALIGNED, PIECE, DirectWriter
+from tests.support.soak import runs
 
 SIZES = st.one_of(
     st.integers(0, 3 * ALIGNED),
@@ -59,7 +60,11 @@ def stored(writer: DirectWriter, fd: int, offset: int, data: bytes, keep: bool =
     return os.pread(fd, len(data), offset)
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@settings(
+    max_examples=runs(100, quick=20),
+    suppress_health_check=[HealthCheck.function_scoped_fixture],
+    deadline=None,
+)
 @given(
     stores=st.lists(
         st.tuples(st.integers(0, 4) | st.sampled_from([ALIGNED, PIECE]), SIZES, st.booleans()),

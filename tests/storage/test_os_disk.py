@@ -403,7 +403,7 @@ def test_short_reads_are_gone_on_with(disk: OsDisk, monkeypatch):
 
 def test_a_locked_folder_is_for_one(tmp_path: Path):
     first = OsDisk(tmp_path, lock=True)
-    with pytest.raises(DiskLocked, match="uses the folder"):
+    with pytest.raises(DiskLocked, match="in use"):
         OsDisk(tmp_path, lock=True)
     assert first.names() == []
     first.close()

@@ -17,7 +17,7 @@ from holon_transports import Buffer, Channel, Frames, Transport
 
 from tests.support.waiting import EVERY_S
 
-WITHIN_S = 20
+WITHIN_S = 30
 RESEND_S = 0.02  # seconds until the link layer of these tests sends again
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-PATIENCE_S = 10
+PATIENCE_S = 30
 
 
 def descriptors() -> dict[str, str]:

@@ -86,7 +86,7 @@ def test_a_mounted_secret_is_readable_by_its_group_and_nobody_else(tmp_path, bit
 
 def test_a_public_file_is_no_secret_one(tmp_path):
     files = write_key_pair(tmp_path, "a")
-    with pytest.raises(KeyFileError, match=r"name the \.key_secret file"):
+    with pytest.raises(KeyFileError, match=r"\.key_secret file"):
         read_key_pair(files.public_path)
 
 
@@ -94,7 +94,7 @@ def test_two_keys_that_do_not_belong_together_are_refused(tmp_path):
     one, other = write_key_pair(tmp_path, "one"), write_key_pair(tmp_path, "other")
     text = one.secret_path.read_text().replace(one.public_key, other.public_key)
     one.secret_path.write_text(text)
-    with pytest.raises(KeyFileError, match="not that of its secret key"):
+    with pytest.raises(KeyFileError, match="does not match"):
         read_key_pair(one.secret_path)
 
 
@@ -210,5 +210,5 @@ def test_a_folder_that_is_mounted_read_only_may_have_any_mode(folder, monkeypatc
 
 
 def test_a_folder_that_is_none_is_refused(tmp_path):
-    with pytest.raises(KeyFileError, match="is no folder"):
+    with pytest.raises(KeyFileError, match="not a directory"):
         KeyFolder(tmp_path / "nowhere")

@@ -11,6 +11,7 @@ from holon_actors.testing._choices.tape import SeededChoices
 from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing._loop.scheduling import RandomOrder
 from holon_actors.testing.network import SimNetwork
+from tests.support.soak import runs
 from tests.transports.conformance import Net, Node, TransportSuite
 
 
@@ -61,6 +62,6 @@ async def case(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", range(1, 1 + runs(2, quick=1)))
 def test_on_virtual_time_in_any_order(name: str, seed: int) -> None:
     SimLoop(RandomOrder(SeededChoices(seed).stream("sched"))).run(case(name))

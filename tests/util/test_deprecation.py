@@ -52,7 +52,7 @@ def test_a_simulated_network_checks_endpoints_under_the_old_name() -> None:
     ("cls", "name"), [(Execution, "become"), (Execution, "alone"), (SimNetwork, "bind")]
 )
 def test_the_reference_does_not_show_them(cls: type, name: str) -> None:
-    page = written()
+    page = "".join(written().values())
     section = page[page.index(f"\n### {cls.__name__}\n") :]
     section = section[: section.index("\n### ", 5)]
     assert "**`" in section

@@ -36,8 +36,11 @@ class UnknownMember(ClusterError, LookupError):
     """
 
     def __init__(self, name: str, candidates: tuple[str, ...]) -> None:
-        known = f"one of {', '.join(candidates)}" if candidates else "nobody"
-        super().__init__(f"{name!r} names {known} in this cluster")
+        super().__init__(
+            f"{name!r} matches several members; use one of {', '.join(candidates)}"
+            if candidates
+            else f"no member of this cluster matches {name!r}"
+        )
         self.name = name
         self.candidates = candidates
 

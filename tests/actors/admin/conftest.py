@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from holon_actors import ActorRef, ActorSystem
+from tests.actors.kit import PATIENT
 
 
 @pytest.fixture(autouse=True)
@@ -28,7 +29,7 @@ def runtime_dir(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 @pytest.fixture
 async def bank() -> AsyncIterator[ActorSystem]:
     # On a busy machine any handler may seem to block, which would be one more event and log line.
-    async with ActorSystem("bank", attach=True, slow_handler=600) as system:
+    async with ActorSystem("bank", attach=True, **PATIENT) as system:
         yield system
         for actor in system.snapshot():
             ref = system.lookup(actor.path)

@@ -36,7 +36,7 @@ from tests.actors.kit import (
     Scripted,
     on_thread,
     turns,
-    until,
+    turns_until,
 )
 from tests.support.account import Account, Balance, Deposit
 
@@ -252,7 +252,7 @@ async def test_a_trace_that_nobody_reads_ends_by_itself(bank, admin, monkeypatch
     ref = bank.spawn(Counter)
     await admin.ask(StartTrace("/user"))
     assert ref._handler is not None
-    await until(lambda: ref._handler is None)
+    await turns_until(lambda: ref._handler is None)
 
 
 async def test_a_mistake_of_its_own_ends_one_request_and_nothing_else(bank, admin, monkeypatch):
@@ -268,7 +268,7 @@ async def test_its_end_leaves_nobody_followed(bank, admin):
     ref = bank.spawn(Counter)
     await admin.ask(StartTrace("/user"))
     admin.kill()
-    await until(lambda: bank.lookup("/system/admin") is None)
+    await turns_until(lambda: bank.lookup("/system/admin") is None)
     assert ref._handler is None
 
 

@@ -47,5 +47,5 @@ def test_a_length_beyond_the_limit_is_refused_before_anything_is_read():
     here, there = socket.socketpair()
     with here, there:
         there.sendall(struct.pack("!I", 2**32 - 1))
-        with pytest.raises(CodecError, match="allowed"):
+        with pytest.raises(CodecError, match="4294967295 bytes"):
             read_blocking(here)

@@ -37,7 +37,7 @@ from holon_actors.actors.admin.framing import (
     write_blocking,
     write_value,
 )
-from tests.actors.kit import until
+from tests.actors.kit import turns_until
 
 
 class Hog(Actor):
@@ -59,7 +59,7 @@ class Elsewhere:
         self.ready = threading.Event()
         self.thread = threading.Thread(target=lambda: asyncio.run(self.main()))
         self.thread.start()
-        assert self.ready.wait(10)
+        assert self.ready.wait(30)
 
     async def main(self) -> None:
         self.end = asyncio.Event()
@@ -73,7 +73,7 @@ class Elsewhere:
     def block(self) -> None:
         self.hog.tell("work")
         self.hog.tell("more")
-        assert self.reached.wait(10)
+        assert self.reached.wait(30)
 
     def close(self) -> None:
         if not self.thread.is_alive():
@@ -85,7 +85,7 @@ class Elsewhere:
 
 @pytest.fixture
 def elsewhere(monkeypatch: pytest.MonkeyPatch) -> Iterator[Elsewhere]:
-    monkeypatch.setattr(_local_server, "BLOCKED_S", 15)  # a busy machine is no blocked loop
+    monkeypatch.setattr(_local_server, "BLOCKED_S", 30)  # a busy machine is no blocked loop
     system = Elsewhere()
     yield system
     system.close()
@@ -101,7 +101,7 @@ def impatient(elsewhere: Elsewhere, monkeypatch: pytest.MonkeyPatch) -> None:
 def connected() -> Iterator[socket.socket]:
     (path,) = (Path(os.environ["XDG_RUNTIME_DIR"]) / "holon").glob("*.sock")
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as stream:
-        stream.settimeout(20)
+        stream.settimeout(30)
         stream.connect(str(path))
         yield stream
 
@@ -190,7 +190,7 @@ def test_a_file_name_that_is_no_unicode_hides_neither_log_nor_events(elsewhere):
     with connected() as stream:
         logging.disable()  # pytest cannot pass such a line between its processes
         try:
-            asyncio.run_coroutine_threadsafe(fail(), elsewhere.loop).result(20)
+            asyncio.run_coroutine_threadsafe(fail(), elsewhere.loop).result(30)
             events = asked(stream, GetSystemEvents()).events
         finally:
             logging.disable(logging.NOTSET)
@@ -241,7 +241,7 @@ async def test_a_shutdown_does_not_wait_for_an_answer_that_takes_long():
         (found,) = local_systems()
         reader, writer = await asyncio.open_unix_connection(found.socket)
         write_value(writer, Deliver("/user/deaf", "1", True, 60.0))
-        await until(lambda: system.lookup("/user/deaf")._processed)
+        await turns_until(lambda: system.lookup("/user/deaf")._processed)
     with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
         assert (await read_value(reader)).kind == "stopped"
     writer.close()

@@ -85,4 +85,4 @@ def test_a_message_that_has_no_text_raises_nothing_in_the_program(tail: LogTail)
             raise ValueError("no text")
 
     logging.getLogRecordFactory()("shop", 30, "", 0, Mute(), (), None)
-    assert [line.text for line in tail.page(0).lines] == ["<a Mute without a text>"]
+    assert [line.text for line in tail.page(0).lines] == ["<a Mute that cannot be formatted>"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -26,7 +27,9 @@ EACH_DISPATCHER = pytest.mark.parametrize("dispatcher", ["loop", "thread", "proc
 
 
 async def asked(admin: ActorRef[Any], request: Any) -> Any:
-    return await admin.ask(request)
+    if isinstance(request, StepActor | StopActor) and request.timeout_s == 5.0:
+        request = replace(request, timeout_s=30.0)  # a step may have to start a process
+    return await admin.ask(request, timeout=50)
 
 
 @EACH_DISPATCHER

@@ -19,6 +19,7 @@ from pydantic import BaseModel
 from holon_actors import message
 from holon_actors.actors.admin._plain import in_words, plain
 from tests.actors.kit import Note
+from tests.support.soak import runs
 
 
 class Colour(enum.Enum):
@@ -79,7 +80,9 @@ values = st.recursive(
 )
 
 
-@settings(deadline=None)  # the first value may wait for the interpreter to warm up
+@settings(
+    max_examples=runs(100, quick=20), deadline=None
+)  # the first value may wait for the interpreter to warm up
 @given(values)
 def test_whatever_it_is_it_has_a_json_form_and_words(value):
     json.dumps(plain(value), allow_nan=False)

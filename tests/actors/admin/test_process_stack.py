@@ -33,7 +33,7 @@ def test_of_one_that_waits_in_its_loop_only_that_is_said():
     text = 'Current thread 0x2 (most recent call first):\n  File "selectors.py", line 4 in select\n'
     stack = stack_from(THREAD + text, 7)
     assert stack.frames == []
-    assert stack.waits_for == "something, in the event loop of process 7"
+    assert stack.waits_for == "an awaitable in the event loop of process 7"
 
 
 def test_where_no_handler_runs_all_is_shown():
@@ -43,4 +43,4 @@ def test_where_no_handler_runs_all_is_shown():
 
 @pytest.mark.parametrize("text", ["", "\n\n", "Fatal\n", "\x00\xff", '  File "x", line in\n'])
 def test_what_is_no_stack_is_no_answer(text):
-    assert stack_from(text, 7).waits_for == "process 7, which does not answer"
+    assert stack_from(text, 7).waits_for == "process 7, which does not respond"

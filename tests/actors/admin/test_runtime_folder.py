@@ -60,7 +60,7 @@ def test_a_folder_that_others_may_enter_is_refused(runtime_dir):
 
 def test_a_link_or_a_file_in_its_place_is_refused(runtime_dir):
     (runtime_dir / "holon").symlink_to(runtime_dir)
-    with pytest.raises(RuntimeFolderRefused, match="not a folder"):
+    with pytest.raises(RuntimeFolderRefused, match="not a directory"):
         runtime_folder(create=True)
     (runtime_dir / "holon").unlink()
 

@@ -9,7 +9,7 @@ import pytest
 
 from holon_actors import Actor, ActorSystem
 from holon_actors.actors.admin import _stacks
-from tests.actors.kit import Collector, Latch, Scripted, on_thread, turns, until
+from tests.actors.kit import PATIENT, Collector, Latch, Scripted, on_thread, turns, turns_until
 
 
 class Patient(Actor):
@@ -64,13 +64,13 @@ async def test_it_says_whose_answer_is_awaited(system):
         await me.ask(deaf, "please", timeout=60)
 
     stack = _stacks.of_actor(await busy(system, ask))
-    assert stack.waits_for == "the answer of /user/deaf to str"
+    assert stack.waits_for == "the reply of /user/deaf to str"
 
 
 async def test_it_says_on_which_node_the_answer_is_awaited(system):
     async with (
-        ActorSystem("here", bind="inproc://here") as here,
-        ActorSystem("there", bind="inproc://there") as there,
+        ActorSystem("here", bind="inproc://here", **PATIENT) as here,
+        ActorSystem("there", bind="inproc://there", **PATIENT) as there,
     ):
         deaf = there.spawn(Scripted, lambda me, message, sender: me.defer_reply(), name="deaf")
 
@@ -78,8 +78,8 @@ async def test_it_says_on_which_node_the_answer_is_awaited(system):
             await me.ask(here.ref(deaf.address), "please", timeout=60)
 
         ref = await busy(here, ask)
-        await until(lambda: deaf._processed)
-        assert _stacks.of_actor(ref).waits_for == "the answer of /user/deaf of there to str"
+        await turns_until(lambda: deaf._processed)
+        assert _stacks.of_actor(ref).waits_for == "the reply of /user/deaf of there to str"
         ref.kill()
 
 

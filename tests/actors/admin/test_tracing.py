@@ -13,6 +13,7 @@ from holon_actors.actors.admin._tracing import Tracer
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._threads import ThreadCell
 from tests.actors.kit import (
+    PATIENT,
     Boom,
     Collector,
     Counter,
@@ -23,7 +24,7 @@ from tests.actors.kit import (
     Scripted,
     on_thread,
     turns,
-    until,
+    turns_until,
 )
 
 
@@ -94,7 +95,7 @@ async def test_what_a_followed_actor_sends_is_noted(system, tracer):
 
     async def handler(me, message, sender):
         me.tell(target, "told")
-        return await me.ask(target, "asked", timeout=5)
+        return await me.ask(target, "asked", timeout=30)
 
     ref = system.spawn(Scripted, handler, name="sender")
     trace_buffer = follow(tracer, system, "/user/sender")
@@ -168,7 +169,7 @@ async def test_a_restart_and_a_new_behaviour_change_nothing(system, tracer):
     trace_buffer = follow(tracer, system, "/user/fickle")
     for message in ("become", "x", "back", "y", "fail", "z"):
         ref.tell(message)
-    await until(lambda: system.statistics().failures)
+    await turns_until(lambda: system.statistics().failures)
     await turns()
     noted = records(tracer, trace_buffer)
     assert [record[3] for record in noted if record[4] != "sent"] == [
@@ -290,14 +291,14 @@ async def test_two_traces_do_not_disturb_each_other(system, tracer):
 
 async def test_a_message_between_nodes_is_noted_on_both_with_the_others_name():
     async with (
-        ActorSystem("here", bind="inproc://here", attach=False) as here,
-        ActorSystem("there", bind="inproc://there", attach=False) as there,
+        ActorSystem("here", bind="inproc://here", attach=False, **PATIENT) as here,
+        ActorSystem("there", bind="inproc://there", attach=False, **PATIENT) as there,
     ):
         echo = there.spawn(Echo, name="echo")
         far = here.ref(echo.address)
 
         async def handler(me, message, sender):
-            return await me.ask(far, message, timeout=5)
+            return await me.ask(far, message, timeout=30)
 
         asker = here.spawn(Scripted, handler, name="asker")
         followed = []

@@ -31,7 +31,7 @@ class Watcher(Actor):
 
 @contextlib.asynccontextmanager
 async def nodes(
-    names: str, scheme: str = "tcp", heartbeat: float = HEARTBEAT
+    names: str, scheme: str = "inproc", heartbeat: float = HEARTBEAT
 ) -> AsyncIterator[list[ActorSystem]]:
     """Listening systems, one per letter, none of which has joined another."""
     async with contextlib.AsyncExitStack() as stack:
@@ -51,10 +51,10 @@ async def nodes(
 async def join_all(systems: Sequence[ActorSystem]) -> None:
     """Have all systems join the first, and wait until all know each other."""
     for system in systems[1:]:
-        await system.cluster.join(url(systems[0]))
+        await system.cluster.join(url(systems[0]), 30)
     names = sorted(system.name for system in systems)
     for system in systems:
-        await until(system, lambda s=system: alive(s) == names)
+        await wait_members(system, lambda s=system: alive(s) == names)
 
 
 def url(system: ActorSystem) -> str:
@@ -74,7 +74,9 @@ def member(system: ActorSystem, name: str) -> Member:
     return next(m for m in system.cluster.members if m.name == name)
 
 
-async def until(system: ActorSystem, condition: Callable[[], bool], seconds: float = 20.0) -> None:
+async def wait_members(
+    system: ActorSystem, condition: Callable[[], bool], seconds: float = 50.0
+) -> None:
     """Wait until a condition holds for the members that a system knows."""
     changed = asyncio.Event()
     subscription = system.events.subscribe(MemberEvent, lambda _: changed.set())

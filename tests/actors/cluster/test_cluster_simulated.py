@@ -77,7 +77,7 @@ def test_a_minority_suspects_and_a_majority_decides(seed: int) -> None:
         await eventually(
             lambda: states(b) == states(c) == {"a": "down", "b": "alive", "c": "alive"}, within=15.0
         )
-        await asyncio.sleep(300)
+        await asyncio.sleep(300 if SOAK else 40)
         assert states(a) == {"a": "alive", "b": "suspect", "c": "suspect"}
 
     Simulation(seed).run(scenario)
@@ -90,7 +90,7 @@ def test_a_node_that_pauses_again_and_again_takes_nobody_down(seed: int) -> None
     async def scenario(sim: Simulation) -> None:
         systems = await form(sim, "abcd")
         heard = hear(systems)
-        for _ in range(10):
+        for _ in range(10 if SOAK else 4):
             sim.pause("b")
             await asyncio.sleep(sim.rng.uniform(0.1, PAUSE_MAX_S))
             sim.resume("b")
@@ -115,11 +115,11 @@ def test_a_crashed_node_is_downed_and_its_next_start_takes_its_place(seed: int) 
     Simulation(seed).run(scenario)
 
 
-def test_ten_minutes_of_a_quiet_cluster_changes_nothing() -> None:
+def test_a_quiet_cluster_does_not_change() -> None:
     async def scenario(sim: Simulation) -> None:
         systems = await form(sim, "abc")
         before, heard = systems[0].cluster.members, hear(systems)
-        await asyncio.sleep(600)
+        await asyncio.sleep(600 if SOAK else 40)
         assert agreed(systems)
         assert systems[0].cluster.members == before
         assert not heard

@@ -20,8 +20,8 @@ ERRORS: list[tuple[ClusterError, type[Exception], str]] = [
         ConnectionError,
         "no cluster at tcp://127.0.0.1:1: refused within 2.5 s",
     ),
-    (UnknownMember("x", ()), LookupError, "'x' names nobody in this cluster"),
-    (UnknownMember("x", ("a", "b")), LookupError, "'x' names one of a, b in this cluster"),
+    (UnknownMember("x", ()), LookupError, "no member of this cluster matches 'x'"),
+    (UnknownMember("x", ("a", "b")), LookupError, "'x' matches several members; use one of a, b"),
     (InvalidGossip("b:1", "no list"), ValueError, "membership message from b:1: no list"),
 ]
 

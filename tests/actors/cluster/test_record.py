@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.actors.cluster.record import FINAL, RANKS, MemberRecord, Vote, merge
+from tests.support.soak import runs
 
 NAMES = st.sampled_from(["a", "b", "c"])
 VERSIONS = st.sampled_from([None, "0.2.0", "0.3.0"])
@@ -40,6 +41,7 @@ def test_merging_does_not_depend_on_the_order(one: MemberRecord, other: MemberRe
     assert merge(one, other) == merge(other, one)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(records(), records(), records())
 def test_merging_does_not_depend_on_the_grouping(
     a: MemberRecord, b: MemberRecord, c: MemberRecord

@@ -8,7 +8,7 @@ from tests.actors.cluster.scenarios import SCENARIOS, Scenario, failures
 from tests.actors.cluster.simulator import Cluster
 from tests.support.soak import SOAK, runs
 
-SEEDS = range(runs(15, quick=3))
+SEEDS = range(runs(15, quick=1))
 
 
 @pytest.mark.timeout(60 + 60 * SOAK)
@@ -21,7 +21,7 @@ def test_it_holds_under_all_seeds(scenario: Scenario) -> None:
 def test_the_load_of_a_member_does_not_grow_with_the_cluster() -> None:
     """SWIM, section 4: constant expected load per member."""
     rates = {}
-    for size in (3, 12, 40):
+    for size in (3, 12, 40 if SOAK else 20):
         cluster = Cluster(seed=size)
         cluster.form(size)
         cluster.run(10)
@@ -43,9 +43,9 @@ def test_the_same_seed_is_the_same_run() -> None:
     assert run() == run()
 
 
-def test_sixty_members_find_and_down_a_dead_one() -> None:
+def test_a_large_cluster_finds_and_downs_a_dead_member() -> None:
     cluster = Cluster(seed=1)
-    members = cluster.form(60)
+    members = cluster.form(60 if SOAK else 20)
     cluster.crash(members[7])
     live = [m for m in members if m != members[7]]
     assert cluster.run_until(

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors.actors.cluster import messages
@@ -14,6 +14,7 @@ from holon_actors.actors.cluster.errors import InvalidGossip
 from holon_actors.actors.cluster.messages import Message, Ping, Poll, Sync
 from holon_actors.actors.cluster.record import MemberRecord, Vote
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
+from tests.support.soak import runs
 
 ME = MemberRecord("me:1", "ME", 7, 2, voter=True)
 SUSPECT = MemberRecord("s:1", "S", 5).accused(Vote("me:1", 9, 3)).witnessed("me:1")
@@ -99,12 +100,14 @@ plain = st.recursive(
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(plain)
 def test_garbage_is_refused_and_nothing_else_happens(garbage: Any) -> None:
     with pytest.raises(InvalidGossip):
         unpack("me:1", garbage, 10)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.sampled_from(SAMPLES), st.data())
 def test_a_message_with_one_part_replaced_is_refused_or_well_formed(
     message: Message, data: st.DataObject

@@ -19,7 +19,7 @@ from holon_actors import (
     Terminated,
     message,
 )
-from tests.actors.kit import Boom, Collector, Echo, Heard, Ping, Scripted, ended, turns, until
+from tests.actors.kit import Boom, Collector, Echo, Heard, Ping, Scripted, ended, turns, turns_until
 
 # --- identity ---
 
@@ -161,7 +161,7 @@ async def test_an_actor_asks_another_with_itself_as_sender(system: ActorSystem) 
     asked = system.spawn(Scripted, lambda me, message, sender: (message, sender))
 
     async def handle(me: Any, message: Any, sender: Any) -> Any:
-        return await me.ask(asked, message, timeout=1.0)
+        return await me.ask(asked, message, timeout=30)
 
     asker = system.spawn(Scripted, handle)
     assert await asker.ask("hello") == ("hello", asker)
@@ -227,7 +227,7 @@ async def test_a_change_of_behaviour_applies_to_messages_of_the_same_batch(
     ref = system.spawn(Scripted, handle)
     for n in range(3):
         ref.tell(n)
-    await until(lambda: len(seen) == 3)
+    await turns_until(lambda: len(seen) == 3)
     assert seen == [("first", 0), ("second", 1), ("second", 2)]
 
 
@@ -263,7 +263,7 @@ async def test_the_result_of_a_pipe_is_a_message_from_oneself(system: ActorSyste
     future = asyncio.get_running_loop().create_future()
     ref.tell(future)
     future.set_result("of a future")
-    await until(lambda: len(seen) == 2)
+    await turns_until(lambda: len(seen) == 2)
     assert sorted(seen) == [("of a future", True), ("result", True)]
 
 
@@ -315,13 +315,13 @@ async def test_a_pipe_does_not_hold_up_the_actor(system: ActorSystem) -> None:
     ref = system.spawn(Piper, seen)
     ref.tell(release.wait())
     ref.tell("meanwhile")
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     release.set()
-    await until(lambda: len(seen) == 2)
+    await turns_until(lambda: len(seen) == 2)
     assert [message for message, _ in seen] == ["meanwhile", True]
 
 
-# --- the example of the contract ---
+# --- a complete example ---
 
 
 @message
@@ -351,7 +351,7 @@ async def test_an_account_keeps_its_balance() -> None:
     async with ActorSystem("bank") as system:
         account = system.spawn(Account, 10, name="ada")
         account.tell(Deposit(5))
-        assert await account.ask(Balance(), timeout=1.0) == 15
+        assert await account.ask(Balance(), timeout=30) == 15
 
 
 async def test_watching_from_a_constructor_works(system: ActorSystem) -> None:
@@ -365,5 +365,5 @@ async def test_watching_from_a_constructor_works(system: ActorSystem) -> None:
 
     system.spawn(Watcher)
     other.stop()
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert seen == [Terminated(other, "stopped")]

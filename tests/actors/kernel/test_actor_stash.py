@@ -16,7 +16,7 @@ from holon_actors import (
     MailboxFull,
     Priority,
 )
-from tests.actors.kit import Boom, Heard, Scripted, ended, turns, until
+from tests.actors.kit import Boom, Heard, Scripted, ended, turns, turns_until
 
 
 class Hoarder(Actor):
@@ -51,7 +51,7 @@ async def test_what_was_stashed_comes_back_in_order_ahead_of_the_unread(
     ref.tell("open")
     for n in range(5, 10):
         ref.tell(n)
-    await until(lambda: len(seen) == 10)
+    await turns_until(lambda: len(seen) == 10)
     assert seen == list(range(10))
 
 
@@ -118,7 +118,7 @@ async def test_stashing_one_message_twice_does_not_double_it(system: ActorSystem
     ref.tell("a")
     ref.tell("open")
     ref.tell("last")
-    await until(lambda: "last" in seen)
+    await turns_until(lambda: "last" in seen)
     assert [m for m in seen if m != "refused"] == ["a", "last"]
 
 
@@ -152,7 +152,7 @@ async def test_a_restart_puts_the_stash_back_into_the_mailbox(system: ActorSyste
     ref.tell("b")
     ref.tell(Boom())
     ref.tell("open")
-    await until(lambda: len(seen) == 2)
+    await turns_until(lambda: len(seen) == 2)
     assert seen == ["a", "b"]
     assert await ask == "a"
 

@@ -26,7 +26,7 @@ from tests.actors.kit import (
     Scripted,
     ended,
     turns,
-    until,
+    turns_until,
 )
 
 VALUES: list[Any] = ["text", 0, False, None, [], int, object()]
@@ -118,7 +118,7 @@ async def test_a_cancellation_that_leaks_from_a_handler_is_its_failure(
 
     ref = system.spawn(Scripted, handle)
     with pytest.raises(HandlerCancelled) as caught:
-        await ref.ask("leak", timeout=2.0)
+        await ref.ask("leak", timeout=30)
     assert (caught.value.address, caught.value.message_type) == (ref.address, "str")
     assert [type(failure.error) for failure in failures] == [HandlerCancelled]
     assert await ref.ask("restarted and well") == "restarted and well"
@@ -147,8 +147,8 @@ async def test_a_handler_that_raises_a_base_exception_harms_only_its_actor(
     ref, other = system.spawn(Scripted, handle), system.spawn(Echo)
     ref.tell("fail")
     await turns()
-    assert await other.ask("well", timeout=2.0) == "well"
-    assert await ref.ask("well", timeout=2.0) == "well"
+    assert await other.ask("well", timeout=30) == "well"
+    assert await ref.ask("well", timeout=30) == "well"
     assert [type(failure.error) for failure in failures] == [Unusual]
 
 
@@ -241,7 +241,7 @@ async def test_an_actor_that_asks_itself_is_told_so(system: ActorSystem, verb: s
 
     ref = system.spawn(Scripted, handle)
     with pytest.raises(AskDeadlock) as caught:
-        await ref.ask(Note("ask yourself"), timeout=2.0)
+        await ref.ask(Note("ask yourself"), timeout=30)
     assert (caught.value.address, caught.value.message_type) == (ref.address, "str")
 
 
@@ -258,7 +258,7 @@ async def test_an_actor_that_asks_itself_in_its_started_hook_is_told_so(
                 raised.append(error)
 
     ref = system.spawn(Narcissus)
-    await until(lambda: raised)
+    await turns_until(lambda: raised)
     ref.stop()
 
 
@@ -276,7 +276,7 @@ async def test_asking_oneself_beside_the_handler_is_no_deadlock(system: ActorSys
         return None
 
     system.spawn(Scripted, handle).tell("start")
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert seen == ["answer"]
 
 
@@ -300,7 +300,7 @@ async def test_an_async_handler_runs_in_a_task_of_its_own(system: ActorSystem) -
     for message in ("before a wait", "after a wait"):
         ref = system.spawn(Scripted, handle)
         with pytest.raises(TimeoutError) as caught:
-            await ref.ask(message, timeout=5.0)
+            await ref.ask(message, timeout=30)
         assert not isinstance(caught.value, AskTimeout)
     assert len(tasks) == 3
     assert asyncio.current_task() not in tasks

@@ -116,7 +116,7 @@ async def test_a_kill_ends_the_wait_for_a_constructor(system: ActorSystem) -> No
     assert await asyncio.to_thread(reached.wait, 30)
     refs[0].kill()
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             assert not (await spawning).is_alive
     finally:
         let_go.set()

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, BlockingHandler
-from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, turns, until, virtual
+from tests.actors.kit import Echo, Heard, Note, Ping, Scripted, turns, turns_until, virtual
 
 
 def spin(system: ActorSystem, seconds: float) -> None:
@@ -91,8 +91,8 @@ async def test_a_flood_between_two_actors_leaves_the_loop_its_turns(system: Acto
     one, two = system.spawn(Player), system.spawn(Player)
     for _ in range(10):
         one.tell("ball", two)
-    await asyncio.wait_for(asyncio.sleep(0.001), 5)
-    assert await system.spawn(Echo).ask(Ping(), timeout=5) == "pong"
+    await asyncio.wait_for(asyncio.sleep(0.001), 30)
+    assert await system.spawn(Echo).ask(Ping(), timeout=30) == "pong"
 
 
 async def test_all_ready_actors_get_their_turns(system: ActorSystem) -> None:
@@ -104,7 +104,7 @@ async def test_all_ready_actors_get_their_turns(system: ActorSystem) -> None:
 
     for n in counts:
         system.spawn(Scripted, count).tell(n)
-    await until(lambda: min(counts.values()) > 10)
+    await turns_until(lambda: min(counts.values()) > 10)
 
 
 @pytest.mark.parametrize("error", [SystemExit, KeyboardInterrupt])

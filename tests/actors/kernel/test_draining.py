@@ -19,7 +19,7 @@ from holon_actors import (
     Priority,
     Unbounded,
 )
-from tests.actors.kit import Boom, Collector, Heard, Latch, Scripted, on_thread, until
+from tests.actors.kit import Boom, Collector, Heard, Latch, Scripted, on_thread, turns_until
 
 MAILBOXES = [
     Unbounded(),
@@ -42,7 +42,7 @@ async def test_messages_before_the_stop_are_handled_and_later_ones_are_dead(
     ref.stop(drain=True)
     for n in range(100, 150):
         ref.tell(n)
-    assert await ref.wait_stopped(10) == "stopped"
+    assert await ref.wait_stopped(30) == "stopped"
     assert sorted(seen) == list(range(100))
     assert sorted(letter.message for letter in letters) == list(range(100, 150))
     assert {letter.reason for letter in letters} <= {"stopped", "mailbox-full"}
@@ -60,16 +60,16 @@ async def test_a_thread_drains_what_it_has_sent(system: ActorSystem, dispatcher:
         ref.tell("late")
 
     await asyncio.to_thread(use)
-    await ref.wait_stopped(10)
+    await ref.wait_stopped(30)
     assert seen == list(range(1_000))
 
 
 async def test_an_idle_actor_ends_at_once(system: ActorSystem) -> None:
     ref = system.spawn(Collector, [])
     ref.stop(drain=True)
-    assert await ref.wait_stopped(10) == "stopped"
+    assert await ref.wait_stopped(30) == "stopped"
     ref.stop(drain=True)
-    assert await ref.wait_stopped(10) == "stopped"
+    assert await ref.wait_stopped(30) == "stopped"
 
 
 async def test_an_actor_drains_itself(system: ActorSystem) -> None:
@@ -83,7 +83,7 @@ async def test_an_actor_drains_itself(system: ActorSystem) -> None:
     ref = system.spawn(Scripted, handle)
     for n in range(1, 4):
         ref.tell(n)
-    await ref.wait_stopped(10)
+    await ref.wait_stopped(30)
     assert seen == [1, 2, 3]
 
 
@@ -104,7 +104,7 @@ async def test_an_actor_that_drains_can_still_be_ended_at_once(
     await latch.wait_reached()
     getattr(ref, verb)()
     latch.let_go.set()
-    assert await ref.wait_stopped(10) == {"stop": "stopped", "kill": "killed"}[verb]
+    assert await ref.wait_stopped(30) == {"stop": "stopped", "kill": "killed"}[verb]
     assert seen == [0]
 
 
@@ -120,7 +120,7 @@ async def test_an_actor_that_fails_while_it_drains_goes_on(system: ActorSystem) 
     for message in (1, Boom(), 2):
         ref.tell(message)
     ref.stop(drain=True)
-    assert await ref.wait_stopped(10) == "stopped"
+    assert await ref.wait_stopped(30) == "stopped"
     assert seen == [1, 2]
 
 
@@ -163,7 +163,7 @@ async def test_a_pool_ends_when_all_its_workers_have_drained(system: ActorSystem
         await pool.ask("late")
     assert pool.is_alive
     released.set()
-    assert await pool.wait_stopped(10) == "stopped"
+    assert await pool.wait_stopped(30) == "stopped"
     assert sorted(seen) == list(range(30))
     assert [letter.message for letter in letters] == ["late"]
 
@@ -175,5 +175,5 @@ async def test_a_pool_that_fails_while_it_drains_ends(system: ActorSystem) -> No
     pool = system.spawn_pool(Worker, [], released, size=2, supervision=escalate)
     pool.tell(Boom())
     pool.stop(drain=True)
-    assert await pool.wait_stopped(10) == "stopped"
-    await until(lambda: system.snapshot() == [])
+    assert await pool.wait_stopped(30) == "stopped"
+    await turns_until(lambda: system.snapshot() == [])

@@ -24,7 +24,7 @@ from holon_actors import (
     Directive,
 )
 from holon_actors.actors.kernel import reasons
-from tests.actors.kit import Boom, Collector, Echo, Heard, Ping, ended, turns, until, virtual
+from tests.actors.kit import Boom, Collector, Echo, Heard, Ping, ended, turns, turns_until, virtual
 
 
 def bury(system: ActorSystem, *messages: Any) -> None:
@@ -86,7 +86,7 @@ async def test_an_actor_is_told_the_events(system: ActorSystem) -> None:
     seen: list[Any] = []
     system.events.subscribe(DeadLetter, system.spawn(Collector, seen))
     bury(system, "one", "two")
-    await until(lambda: len(seen) == 2)
+    await turns_until(lambda: len(seen) == 2)
     assert [event.message for event in seen] == ["one", "two"]
 
 
@@ -151,7 +151,7 @@ async def test_an_event_from_another_thread_is_heard_on_the_loop(system: ActorSy
     threads: list[Any] = []
     system.events.subscribe(DeadLetter, lambda event: threads.append(threading.current_thread()))
     await asyncio.to_thread(bury, system, "one")
-    await until(lambda: threads)
+    await turns_until(lambda: threads)
     assert threads == [threading.main_thread()]
 
 

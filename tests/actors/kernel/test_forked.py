@@ -18,7 +18,7 @@ from tests.support.forks import in_fork
 pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 
 VERBS: dict[str, Callable[[ActorSystem, Any], Coroutine[Any, Any, Any]]] = {
-    "ask": lambda system, ref: ref.ask(Ping(), timeout=1.0),
+    "ask": lambda system, ref: ref.ask(Ping(), timeout=30),
     "send": lambda system, ref: ref.send(Ping()),
     "shutdown": lambda system, ref: system.shutdown(),
     "connect": lambda system, ref: system.connect("inproc://nobody"),
@@ -34,8 +34,8 @@ PLAIN: dict[str, Callable[[ActorSystem, Any], Any]] = {
 
 
 def _names_the_fork(text: str) -> bool:
-    made_in = f"SystemNotRunning: test was made in process {os.getpid()}, and this is process "
-    return text.startswith(made_in) and text.endswith("make one in each worker")
+    made_in = f"SystemNotRunning: test was created in process {os.getpid()}, and this is process "
+    return text.startswith(made_in) and text.endswith("one in each worker")
 
 
 @pytest.mark.parametrize("verb", VERBS)
@@ -84,7 +84,7 @@ async def test_a_tell_in_a_fork_is_a_dead_letter_there(system: ActorSystem, mail
 
     text = in_fork(tell)
     assert text.startswith("3 False ['WARNING dead letter: int to holon://test/user/collector~")
-    assert "make an ActorSystem in each worker" in text
+    assert "ActorSystem in each worker" in text
     assert await ref.ask(HowMany()) == len(seen) == (1 if mailbox is None else 0)
     assert heard == []
 

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from holon_actors import ActorSystem, GroupJoined, GroupLeft
-from tests.actors.kit import Boom, Collector, Echo, ended, turns, until
+from tests.actors.kit import Boom, Collector, Echo, ended, turns, turns_until
 
 
 async def test_members_are_listed_in_order_of_joining(system: ActorSystem) -> None:
@@ -62,7 +62,7 @@ async def test_subscribers_hear_of_members_now_and_later(system: ActorSystem) ->
     system.groups.join("g", late)
     system.groups.leave("g", early)
     late.stop()
-    await until(lambda: len(seen) == 4)
+    await turns_until(lambda: len(seen) == 4)
     await turns()
     assert seen == [
         GroupJoined("g", early),
@@ -98,7 +98,7 @@ async def test_an_actor_may_be_member_and_subscriber(system: ActorSystem) -> Non
     both = system.spawn(Collector, seen)
     system.groups.join("g", both)
     system.groups.subscribe("g", both)
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     both.stop()
     await ended(system, both)
     assert seen == [GroupJoined("g", both)]
@@ -109,7 +109,7 @@ async def test_an_actor_may_be_member_and_subscriber(system: ActorSystem) -> Non
 async def test_groups_may_be_joined_from_another_thread(system: ActorSystem) -> None:
     ref = system.spawn(Echo)
     await asyncio.to_thread(system.groups.join, "g", ref)
-    await until(lambda: system.groups.members("g") == [ref])
+    await turns_until(lambda: system.groups.members("g") == [ref])
 
 
 async def test_two_systems_have_groups_of_their_own(system: ActorSystem) -> None:

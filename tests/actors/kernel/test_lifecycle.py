@@ -28,7 +28,7 @@ from tests.actors.kit import (
     Scripted,
     ended,
     turns,
-    until,
+    turns_until,
 )
 
 # --- constructors ---
@@ -46,7 +46,7 @@ async def test_what_the_constructor_raises_at_spawn_is_the_caller_s(system: Acto
     with pytest.raises(Boom, match="constructor"):
         system.spawn(Broken, True, name="ada")
     assert system.lookup("/user/ada") is None
-    await until(lambda: system.statistics().actors == 0)
+    await turns_until(lambda: system.statistics().actors == 0)
     with pytest.raises(ActorStopped):
         await children[0].ask(Ping())
     assert system.spawn(Broken, False, name="ada").is_alive
@@ -66,7 +66,7 @@ async def test_a_constructor_that_raises_at_restart_uses_the_budget(system: Acto
     ref = system.spawn(Fragile)
     ref.tell(Boom())
     with pytest.raises(ActorStopped) as caught:
-        await ref.ask("m", timeout=2.0)
+        await ref.ask("m", timeout=30)
     assert caught.value.reason == "failed"
     assert len(log) == 4
 
@@ -191,7 +191,7 @@ async def test_kill_takes_the_children_with_it(system: ActorSystem) -> None:
             await asyncio.Event().wait()
 
     ref = system.spawn(Tree, 2)
-    await until(lambda: len(holds) == 3)
+    await turns_until(lambda: len(holds) == 3)
     ref.kill()
     await ended(system, ref)
     assert system.snapshot() == []
@@ -289,5 +289,5 @@ async def test_watchers_stay_through_a_restart(system: ActorSystem) -> None:
     await turns()
     assert seen == []
     ref.stop()
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert seen == [Terminated(ref, "stopped")]

@@ -31,7 +31,7 @@ from tests.actors.kit import (
     Scripted,
     ended,
     turns,
-    until,
+    turns_until,
     virtual,
 )
 
@@ -99,7 +99,7 @@ async def test_stop_ends_the_child_for_good_and_tells_its_parent() -> None:
         error = Boom()
         child.tell(error)
         child.tell("unread")
-        await until(lambda: len(seen) == 2)
+        await turns_until(lambda: len(seen) == 2)
         assert seen == [ChildFailed(child, error), Terminated(child, "failed")]
         assert [(e.message, e.reason) for e in letters] == [("unread", "failed")]
         with pytest.raises(ActorStopped) as caught:
@@ -176,7 +176,7 @@ async def test_an_escalation_to_a_busy_parent_waits_for_its_handler() -> None:
         assert not ask.done()
         release.set()
         assert await ask == "finished"
-        await until(lambda: len(refs) == 2)
+        await turns_until(lambda: len(refs) == 2)
 
 
 async def test_an_escalation_while_the_parent_restarts_does_not_restart_it_again() -> None:
@@ -369,4 +369,4 @@ async def test_a_failed_rebuild_leaves_nothing_to_resume(system: ActorSystem) ->
     child: Any = await parent.ask("spawn")
     child.tell(Boom())
     with pytest.raises(ActorStopped):
-        await child.ask("x", timeout=5)
+        await child.ask("x", timeout=30)

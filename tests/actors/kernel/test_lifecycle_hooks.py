@@ -112,7 +112,7 @@ async def test_a_started_hook_that_always_raises_ends_the_actor_and_its_asks(
 
     ref = system.spawn(Hopeless)
     with pytest.raises(ActorStopped):
-        await ref.ask(Ping(), timeout=2.0)
+        await ref.ask(Ping(), timeout=30)
     assert system.statistics().failures == 4
 
 
@@ -164,7 +164,7 @@ async def test_a_cancellation_that_leaks_from_a_hook_does_not_leave_the_actor_st
     leaky = type("Leaky", (Counter,), {hook: leak if hooks == "sync" else leak_later})
     ref = system.spawn(leaky)
     ref.tell(Boom())
-    assert await ref.ask("m", timeout=2.0) == 1
+    assert await ref.ask("m", timeout=30) == 1
     ref.stop()
     await ended(system, ref)
     assert armed == []

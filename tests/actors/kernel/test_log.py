@@ -20,7 +20,7 @@ def test_records_left_out_are_counted_per_kind_and_reported(
         assert len(caplog.records) == 10
         now = 1.0
         log.stuck("/user/a", "Deposit", 3.0, "a.py:1")
-    assert caplog.messages[10] == "bank: 3 more stuck handlers were not logged one by one"
+    assert caplog.messages[10] == "bank: 3 more stuck handlers were not logged individually"
     assert "for 3.0 s" in caplog.messages[11]
 
 
@@ -30,4 +30,4 @@ def test_records_left_out_last_are_reported_on_close(caplog: pytest.LogCaptureFi
         for _ in range(12):
             log.stuck("/user/a", "Deposit", 2.0, "a.py:1")
         log.close()
-    assert caplog.messages[10:] == ["bank: 2 more stuck handlers were not logged one by one"]
+    assert caplog.messages[10:] == ["bank: 2 more stuck handlers were not logged individually"]

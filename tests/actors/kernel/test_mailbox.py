@@ -22,7 +22,17 @@ from holon_actors import (
     Unbounded,
 )
 from holon_actors.actors.kernel.supervision import Directive
-from tests.actors.kit import Boom, Collector, Echo, Heard, HowMany, Scripted, ended, turns, until
+from tests.actors.kit import (
+    Boom,
+    Collector,
+    Echo,
+    Heard,
+    HowMany,
+    Scripted,
+    ended,
+    turns,
+    turns_until,
+)
 
 
 class Gate:
@@ -63,7 +73,7 @@ async def test_a_full_mailbox_refuses_an_ask_and_makes_a_tell_a_dead_letter(
         ("too much", gate.ref, "mailbox-full")
     ]
     gate.open.set()
-    await until(lambda: gate.seen == ["first", "fits"])
+    await turns_until(lambda: gate.seen == ["first", "fits"])
 
 
 async def test_drop_new_makes_the_new_tell_a_dead_letter(system: ActorSystem) -> None:
@@ -88,7 +98,7 @@ async def test_drop_old_drops_the_oldest_message_and_ends_its_ask(system: ActorS
         await old_ask
     assert [e.message for e in letters] == ["old tell"]
     gate.open.set()
-    await until(lambda: gate.seen == ["first", "new", "newer"])
+    await turns_until(lambda: gate.seen == ["first", "new", "newer"])
 
 
 @pytest.mark.parametrize("mailbox", [Bounded(1), Priority(lambda message: 0, capacity=1)])
@@ -102,7 +112,7 @@ async def test_send_waits_for_room_first_come_first_served(
     assert not any(send.done() for send in sends)
     gate.open.set()
     await asyncio.gather(*sends)
-    await until(lambda: len(gate.seen) == 7)
+    await turns_until(lambda: len(gate.seen) == 7)
     assert gate.seen == ["first", "fits", 0, 1, 2, 3, 4]
 
 
@@ -121,7 +131,7 @@ async def test_a_cancelled_send_sends_nothing_and_passes_its_room_on(system: Act
     first.cancel()
     gate.open.set()
     await second
-    await until(lambda: gate.seen == ["first", "fits", "second"])
+    await turns_until(lambda: gate.seen == ["first", "fits", "second"])
     assert first.cancelled()
 
 
@@ -148,8 +158,8 @@ async def test_room_given_to_a_send_that_is_cancelled_goes_to_the_next(
     sends += [asyncio.ensure_future(ref.send(message)) for message in ("cancelled", "next")]
     await turns()
     release.set()
-    await asyncio.wait_for(sends[1], 5)
-    await until(lambda: seen == ["first", "fits", "next"])
+    await asyncio.wait_for(sends[1], 30)
+    await turns_until(lambda: seen == ["first", "fits", "next"])
     assert sends[0].cancelled()
 
 
@@ -178,8 +188,8 @@ async def test_the_room_of_a_failing_message_goes_to_a_waiting_sender(directive:
     async with ActorSystem("test", supervision=OneForOne(decide=lambda e: directive)) as system:
         ref = system.spawn(Scripted, handle, mailbox=Bounded(1))
         ref.tell(Boom())  # fills the mailbox until the actor's turn
-        await asyncio.wait_for(ref.send("after"), 5)
-        await until(lambda: seen == ["after"])
+        await asyncio.wait_for(ref.send("after"), 30)
+        await turns_until(lambda: seen == ["after"])
 
 
 async def test_drop_mailboxes_never_make_send_wait(system: ActorSystem) -> None:
@@ -199,7 +209,7 @@ async def test_priority_is_lowest_first_for_what_is_unread(system: ActorSystem) 
     for n in (5, 3, 9, 1):
         gate.ref.tell(n)
     gate.open.set()
-    await until(lambda: len(gate.seen) == 5)
+    await turns_until(lambda: len(gate.seen) == 5)
     assert gate.seen == [0, 1, 3, 5, 9]
 
 
@@ -213,7 +223,7 @@ async def test_a_key_that_raises_never_reaches_the_sender(system: ActorSystem) -
         (ref, "no key", Directive.RESUME),
         (ref, {"priority": "text"}, Directive.RESUME),
     ]
-    await until(lambda: len(seen) == 4)
+    await turns_until(lambda: len(seen) == 4)
     assert seen[0] == {"priority": 1}
     assert await ref.ask(HowMany()) == 4
 
@@ -225,7 +235,7 @@ async def test_a_listener_for_failures_may_have_a_key_that_fails_for_events(
     ref = system.spawn(Collector, seen, mailbox=Priority(lambda message: message["priority"]))
     system.events.subscribe(ActorFailed, ref)
     ref.tell("no key")
-    await until(lambda: len(seen) == 2)
+    await turns_until(lambda: len(seen) == 2)
     assert system.statistics().failures == 1
 
 
@@ -250,7 +260,7 @@ async def test_each_passing_of_the_mark_is_told(system: ActorSystem) -> None:
             gate.ref.tell(n)
             await turns(2)
         gate.open.set()
-        await until(lambda: len(gate.seen) == total)
+        await turns_until(lambda: len(gate.seen) == total)
 
     await flood_and_drain(16)
     assert len(marks) == 1

@@ -75,7 +75,7 @@ async def test_a_message_class_in_place_of_an_answer_is_named(
     for text, answer in answers.items():
         assert await ref.ask(Note(text)) is answer
     (line,) = caplog.messages
-    assert line.endswith("answered Note with the class Deposit; to answer with an instance, "
+    assert line.endswith("Note with the class Deposit; to reply with an instance, "
                          "return Deposit(...)")  # fmt: skip
 
 
@@ -83,7 +83,7 @@ async def test_another_node_or_process_wants_message_classes(system: ActorSystem
     async with ActorSystem("far", bind="inproc://far") as far:
         ref = system.ref(far.spawn(Echo).address)
         for other in ref, system.spawn(Echo, dispatcher="process"):
-            with pytest.raises(CodecError, match="Forgotten cannot travel: write @message above"):
+            with pytest.raises(CodecError, match=r"Forgotten .*@message"):
                 await other.ask(Forgotten(1), timeout=30)
             with pytest.raises(CodecError, match=r"send an instance, Deposit\(\.\.\.\), not the"):
                 await other.ask(Deposit, timeout=30)

@@ -21,7 +21,7 @@ from holon_actors import (
     RestForOne,
     Supervisor,
 )
-from tests.actors.kit import Boom, Heard, Recorder, ended, turns, until, virtual
+from tests.actors.kit import Boom, Heard, Recorder, ended, turns, turns_until, virtual
 
 
 class Worker(Recorder):
@@ -49,7 +49,7 @@ def paths(system: ActorSystem) -> list[str]:
 async def idle(system: ActorSystem) -> None:
     """Wait until all children are running and idle."""
     await turns(50)
-    await until(
+    await turns_until(
         lambda: all(s.state == "running" and not s.mailbox_depth for s in system.snapshot())
     )
 
@@ -190,7 +190,7 @@ async def test_a_supervisor_that_is_restarted_starts_fresh_children(system: Acto
     await idle(system)
     old = [child(system, name) for name in "abc"]
     old[0].tell(Boom())
-    await until(lambda: system.snapshot()[0].restarts == 1)
+    await turns_until(lambda: system.snapshot()[0].restarts == 1)
     await idle(system)
     new = [child(system, name) for name in "abc"]
     assert all(new)
@@ -269,7 +269,7 @@ async def test_children_beside_the_specified_ones_stay_children(system: ActorSys
     assert first is not None
     first.stop()
     await ended(system, first)
-    await until(lambda: system.lookup("/user/s/one") is not None)
+    await turns_until(lambda: system.lookup("/user/s/one") is not None)
     assert system.lookup("/user/s/more") is not None
 
 
@@ -289,7 +289,7 @@ async def test_a_child_that_is_stopping_is_still_waited_for(system: ActorSystem)
     slow.stop()
     one.stop()
     await ended(system, one)
-    await until(lambda: system.lookup("/user/s/one") is not None)
+    await turns_until(lambda: system.lookup("/user/s/one") is not None)
     supervisor.stop()
     await turns()
     assert system.lookup("/user/s") is not None

@@ -35,7 +35,7 @@ async def test_a_handler_that_cancels_its_own_task_ends_where_it_waits(system: A
 
     with pytest.raises(ActorStopped):
         await system.spawn(Scripted, cancel_and_wait).ask(1)
-    assert await system.spawn(Scripted, answer_later).ask(2, timeout=1) == 2
+    assert await system.spawn(Scripted, answer_later).ask(2, timeout=30) == 2
 
 
 async def test_a_handler_that_cancels_its_task_and_returns_does_not_harm_the_next_one(
@@ -46,7 +46,7 @@ async def test_a_handler_that_cancels_its_task_and_returns_does_not_harm_the_nex
         return "done"
 
     assert await system.spawn(Scripted, cancel_and_return).ask(1) == "done"
-    assert await system.spawn(Scripted, answer_later).ask(2, timeout=1) == 2
+    assert await system.spawn(Scripted, answer_later).ask(2, timeout=30) == 2
 
 
 async def test_a_handler_cancelled_in_the_turn_that_began_it_ends(system: ActorSystem) -> None:
@@ -60,7 +60,7 @@ async def test_a_handler_cancelled_in_the_turn_that_began_it_ends(system: ActorS
     cancelling = system.spawn(Scripted, lambda me, message, sender: tasks[0].cancel() and None)
     waiting.tell(1)
     cancelling.tell(1)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         await ended(system, waiting)
 
 
@@ -69,7 +69,7 @@ async def test_handlers_go_on_after_everything_was_cancelled(system: ActorSystem
     for task in asyncio.all_tasks() - {asyncio.current_task()}:
         task.cancel()
     await turns()
-    assert await system.spawn(Scripted, answer_later).ask(2, timeout=1) == 2
+    assert await system.spawn(Scripted, answer_later).ask(2, timeout=30) == 2
 
 
 async def test_nested_handlers_leave_no_task_behind() -> None:

@@ -142,7 +142,7 @@ async def test_a_shutdown_ends_the_asks_of_a_handler_that_does_not_end() -> None
     assert report.abandoned == (ref.path,)
     for ask in asks:
         with pytest.raises(ActorStopped):
-            await asyncio.wait_for(ask, 5)
+            await asyncio.wait_for(ask, 30)
     assert system.statistics().actors == 0
     over.set()
     await turns()
@@ -173,7 +173,7 @@ async def test_askers_learn_why_the_start_has_failed(
     for _ in "waiting", "later":
         with pytest.raises(ActorStopped) as caught:
             await ref.ask("x", timeout=30)
-        assert str(caught.value).endswith("has ended (failed): ConnectionError: no database")
+        assert str(caught.value).endswith("(failed): ConnectionError: no database")
         assert isinstance(caught.value.__cause__, ConnectionError)
     with pytest.raises(ActorStopped, match="no database"):
         await ref.send("x")
@@ -216,6 +216,6 @@ async def test_an_end_without_failure_has_no_cause(system: ActorSystem) -> None:
     ref = system.spawn(Untidy)
     ref.stop()
     await ended(system, ref)
-    with pytest.raises(ActorStopped, match=r"has ended \(stopped\)$") as caught:
+    with pytest.raises(ActorStopped, match=r"\(stopped\)$") as caught:
         await ref.ask("x")
     assert caught.value.__cause__ is None

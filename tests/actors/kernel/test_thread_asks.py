@@ -39,7 +39,7 @@ async def test_an_ask_keeps_its_place_among_the_tells_of_a_thread(
         for n in range(200):
             ref.tell(n)
             counts.append(ref.ask_future(HowMany()))
-        return [count.result(10) for count in counts]
+        return [count.result(30) for count in counts]
 
     assert await in_thread(use) == list(range(1, 201))
 
@@ -63,14 +63,14 @@ async def test_a_pool_is_asked_from_a_thread(system: ActorSystem) -> None:
     every = system.spawn_pool(Echo, size=3, routing="broadcast")
 
     def use() -> list[Any]:
-        return [one.ask_future(1).result(10), every.ask_future(2).result(10)]
+        return [one.ask_future(1).result(30), every.ask_future(2).result(30)]
 
     assert await in_thread(use) == [1, [2, 2, 2]]
     with pytest.raises(Boom):
-        await in_thread(lambda: every.ask_future(Boom()).result(10))
+        await in_thread(lambda: every.ask_future(Boom()).result(30))
     one.stop(drain=True)
     with pytest.raises(ActorStopped):
-        await in_thread(lambda: one.ask_future(1).result(10))
+        await in_thread(lambda: one.ask_future(1).result(30))
 
 
 async def test_a_broadcast_that_is_cancelled_ends_all_its_asks(system: ActorSystem) -> None:
@@ -87,7 +87,7 @@ async def test_it_ends_with_the_handler_s_error_or_the_actor_s_end(system: Actor
     ref = system.spawn(Echo)
     busy = system.spawn(Scripted, lambda *_: release.wait(), mailbox=Bounded(1))
     with pytest.raises(Boom):
-        await in_thread(lambda: ref.ask_future(Boom()).result(10))
+        await in_thread(lambda: ref.ask_future(Boom()).result(30))
     busy.tell("first")
     await asyncio.sleep(0)
     asks = await in_thread(lambda: [busy.ask_future(n) for n in range(2)])
@@ -97,14 +97,14 @@ async def test_it_ends_with_the_handler_s_error_or_the_actor_s_end(system: Actor
     with pytest.raises(ActorStopped):
         await asyncio.wrap_future(asks[0])
     with pytest.raises(ActorStopped):
-        await in_thread(lambda: busy.ask_future(1).result(10))
+        await in_thread(lambda: busy.ask_future(1).result(30))
 
 
 @pytest.mark.parametrize("timeout", [0.0, 0.01])
 async def test_it_ends_at_its_time_limit(system: ActorSystem, timeout: float) -> None:
     ref = system.spawn(Scripted, lambda *_: asyncio.Event().wait())
     for ask in (
-        lambda: ref.ask_future(Ping(), timeout).result(10),
+        lambda: ref.ask_future(Ping(), timeout).result(30),
         lambda: ref._ask_blocking(Ping(), timeout, None),
     ):
         with pytest.raises(AskTimeout, match="Ping"):
@@ -162,7 +162,7 @@ def test_asks_end_at_once_after_the_shutdown() -> None:
 
     ref = asyncio.run(made())
     with pytest.raises(ActorStopped):
-        ref.ask_future(Ping()).result(10)
+        ref.ask_future(Ping()).result(30)
     with pytest.raises(ActorStopped):
         ref._ask_blocking(Ping(), 10.0, None)
 
@@ -173,7 +173,7 @@ def test_asks_end_at_once_when_the_event_loop_was_closed_without_a_shutdown() ->
 
     ref = asyncio.run(made())
     with pytest.raises(ActorStopped):
-        ref.ask_future(Ping()).result(10)
+        ref.ask_future(Ping()).result(30)
     with pytest.raises(ActorStopped):
         ref._ask_blocking(Ping(), 10.0, None)
     with pytest.raises(ActorStopped):
@@ -182,7 +182,7 @@ def test_asks_end_at_once_when_the_event_loop_was_closed_without_a_shutdown() ->
 
 async def test_asks_that_race_with_the_end_of_their_actor_all_end(system: ActorSystem) -> None:
     def use(ref: Any) -> list[Any]:
-        started.wait(10)
+        started.wait(30)
         return [ref.ask_future(n, 30.0) for n in range(300)]
 
     for _ in range(10):

@@ -35,7 +35,7 @@ from tests.actors.kit import (
     ended,
     on_thread,
     turns,
-    until,
+    turns_until,
 )
 
 
@@ -109,7 +109,7 @@ async def test_the_verbs_of_an_actor_work_from_its_thread(system: ActorSystem) -
     assert children == (child,)
     assert itself == ref
     assert await child.ask(Ping()) == "pong"
-    await until(lambda: len(seen) == 2)
+    await turns_until(lambda: len(seen) == 2)
     assert seen == ["told", ("to oneself", "scheduled")] or seen[::-1] == [
         "told",
         ("to oneself", "scheduled"),
@@ -137,7 +137,7 @@ async def test_a_deferred_answer_may_be_given_from_the_thread(system: ActorSyste
 
     ref = on_thread(system, handle)
     ask = asyncio.ensure_future(ref.ask("later"))
-    await until(lambda: kept)
+    await turns_until(lambda: kept)
     await ref.ask("answer")
     assert await ask == "now"
 
@@ -180,7 +180,7 @@ async def test_signals_are_handled_in_the_thread_too(system: ActorSystem) -> Non
 
     system.spawn(Listener, dispatcher="thread")
     other.stop()
-    await until(lambda: len(handled) == 3)
+    await turns_until(lambda: len(handled) == 3)
     assert set(handled) == {Terminated, ReceiveTimeout, PipeFailed}
     assert LOOP not in handled.values()
 
@@ -252,14 +252,14 @@ async def test_an_exception_that_would_end_a_thread_ends_only_its_actor(
     ref.tell("end")
     await failures.wait()
     assert failures[0].ref == ref
-    assert await ref.ask("restarted", timeout=2.0) == "restarted"
-    assert await other.ask("well", timeout=2.0) == "well"
+    assert await ref.ask("restarted", timeout=30) == "restarted"
+    assert await other.ask("well", timeout=30) == "well"
 
 
 async def test_an_ask_ends_when_a_thread_handler_calls_exit(system: ActorSystem) -> None:
     """The asker gets an error that it can catch; a SystemExit would end its whole program."""
     ref = on_thread(system, lambda me, message, sender: sys.exit(3))
-    ask = asyncio.ensure_future(_caught(ref.ask("x", timeout=2.0)))
+    ask = asyncio.ensure_future(_caught(ref.ask("x", timeout=30)))
     assert isinstance(await ask, Exception)
 
 
@@ -365,6 +365,6 @@ async def test_a_restart_happens_after_the_failing_batch_and_keeps_the_rest(
     ref = on_thread(system, handle)
     for item in (1, 2, Boom(), 3, Boom(), 4):
         ref.tell(item)
-    await until(lambda: len(seen) == 4)
+    await turns_until(lambda: len(seen) == 4)
     assert seen == [1, 2, 3, 4]
     assert len(restarts) == 2

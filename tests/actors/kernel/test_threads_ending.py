@@ -31,14 +31,22 @@ async def test_a_kill_leaves_the_thread_behind_and_ends_the_actor(system: ActorS
     latch.let_go.set()
 
 
-async def test_a_thread_that_never_returns_is_reported_abandoned() -> None:
+async def test_a_thread_that_never_returns_is_reported_abandoned(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     latch = Latch()
     async with ActorSystem("test") as system:
         ref = on_thread(system, latch, name="stuck")
-        system.spawn(Echo, name="echo")
+        echo = system.spawn(Echo, name="echo")
         ref.tell("x")
         await latch.wait_reached()
-        report = await system.shutdown(timeout=0.05)
+        # The idle actor must stop before the limit however slow the machine is: freeze the clock.
+        loop, now = asyncio.get_running_loop(), system.clock()
+        with monkeypatch.context() as frozen:
+            frozen.setattr(loop, "time", lambda: now)
+            shutdown = asyncio.ensure_future(system.shutdown(timeout=0.05))
+            await ended(system, echo)
+        report = await shutdown
         assert report.abandoned == ("/user/stuck",)
         assert report.stopped == ("/user/echo",)
     latch.let_go.set()
@@ -99,7 +107,7 @@ async def test_a_kill_leaves_a_hook_that_blocks_its_thread_behind(system: ActorS
     assert await asyncio.to_thread(reached.wait, 30)
     ref.kill()
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             await ended(system, ref)
     finally:
         let_go.set()
@@ -150,7 +158,7 @@ async def test_an_answer_is_not_lost_to_the_reply_of_the_next_message(system: Ac
         return None
 
     ref = on_thread(system, handle)
-    asks = [asyncio.create_task(ref.ask(n, timeout=5)) for n in (1, 2)]
+    asks = [asyncio.create_task(ref.ask(n, timeout=30)) for n in (1, 2)]
     await turns()
     # The second message has deferred its answer when the event loop answers the first one.
     assert deferred.wait(30)

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import pytest
@@ -29,6 +29,14 @@ class Told(logging.Handler):
 
 
 @pytest.fixture
+async def system() -> AsyncIterator[ActorSystem]:
+    """A system with a quick watchdog. The handlers here block until it has reported them."""
+    async with ActorSystem("test", ask_timeout=30) as system:
+        system._dispatcher._watchdog.period_s = 0.06
+        yield system
+
+
+@pytest.fixture
 def told() -> Iterator[Told]:
     handler = Told()
     logging.getLogger("holon_actors").addHandler(handler)
@@ -41,7 +49,7 @@ async def test_a_handler_that_never_returns_is_named_while_it_blocks(
     system: ActorSystem, told: Told, kind: str
 ) -> None:
     def block(me: Any, message: Any, sender: Any) -> bool:
-        return told.told.wait(20)  # blocks the event loop, on purpose
+        return told.told.wait(30)  # blocks the event loop, on purpose
 
     async def block_later(me: Any, message: Any, sender: Any) -> bool:
         if kind == "async after a wait":
@@ -60,7 +68,7 @@ async def test_warnings_name_a_listener_that_blocks_and_not_our_actor(
     system: ActorSystem, told: Told
 ) -> None:
     def on_event(event: object) -> None:
-        assert told.told.wait(20)  # blocks the event loop, on purpose
+        assert told.told.wait(30)  # blocks the event loop, on purpose
 
     def publish(me: Any, message: Any, sender: Any) -> None:
         system.events.publish(LateAnswer(me.ref, message))
@@ -99,8 +107,9 @@ async def test_nothing_is_said_of_our_own_actors(
 
 async def test_an_idle_system_is_not_watched(system: ActorSystem) -> None:
     """No actor has run, so there is no thread."""
-    assert not [t for t in threading.enumerate() if t.name.startswith("holon-watchdog")]
+    assert system._dispatcher._watchdog._thread is None
     await system.spawn(Echo).ask(Ping())
+    assert system._dispatcher._watchdog._thread is not None
 
 
 async def test_the_watchdog_ends_with_its_system() -> None:

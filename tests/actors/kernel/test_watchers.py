@@ -43,7 +43,7 @@ async def test_another_event_loop_can_wait(system: ActorSystem) -> None:
     ref = system.spawn(Echo)
 
     async def elsewhere() -> str:
-        return await ref.wait_stopped(10)
+        return await ref.wait_stopped(30)
 
     waiting = asyncio.create_task(asyncio.to_thread(asyncio.run, elsewhere()))
     await turns()

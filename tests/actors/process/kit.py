@@ -364,4 +364,4 @@ class Nesting(Actor):
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         inner = self.spawn(Counter, dispatcher="process")
-        return [os.getpid(), await inner.ask(Pid(), timeout=20), await inner.ask(Add(1))]
+        return [os.getpid(), await inner.ask(Pid(), timeout=30), await inner.ask(Add(1))]

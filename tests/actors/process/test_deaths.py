@@ -30,7 +30,7 @@ from holon_actors import (
 )
 from holon_actors import Child as Spec
 from holon_actors.actors.process.actor_process import OomKills
-from tests.actors.kit import Heard, Scripted, ended, ends_seen, on_process, until
+from tests.actors.kit import PATIENT, Heard, Scripted, ended, ends_seen, on_process, turns_until
 from tests.actors.process.kit import (
     Add,
     Blocking,
@@ -86,7 +86,7 @@ async def test_a_kill_while_memory_is_short_says_so(
     with pytest.raises(ProcessDied) as died:
         await ref.ask(Die("kill"), timeout=30)
     assert died.value.reason.endswith("killed by SIGKILL") is not short
-    assert ("want of memory" in str(died.value)) is short
+    assert ("out of memory" in str(died.value)) is short
 
 
 async def test_a_handler_out_of_memory_fails_alone(system: ActorSystem) -> None:
@@ -140,7 +140,7 @@ async def test_a_handler_that_exits_fails_its_actor_only(system: ActorSystem) ->
 
 async def test_resume_keeps_the_instance() -> None:
     resume = OneForOne(decide=lambda error: Directive.RESUME)
-    async with ActorSystem("test", supervision=resume) as system:
+    async with ActorSystem("test", supervision=resume, **PATIENT) as system:
         ref = on_process(system, Counter)
         await ref.ask(Add(5))
         before = await ref.ask(Pid())
@@ -152,7 +152,7 @@ async def test_resume_keeps_the_instance() -> None:
 
 async def test_a_dead_process_cannot_be_resumed_so_its_actor_ends() -> None:
     resume = OneForOne(decide=lambda error: Directive.RESUME)
-    async with ActorSystem("test", supervision=resume) as system:
+    async with ActorSystem("test", supervision=resume, **PATIENT) as system:
         ends = Heard(system, ActorTerminated)
         ref = on_process(system, Counter)
         with pytest.raises(ProcessDied):
@@ -179,7 +179,7 @@ async def test_watchers_hear_of_an_end_but_not_of_a_restart(system: ActorSystem)
     await ref.ask(Add(1))
     assert seen == []
     ref.stop()
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert seen == [Terminated(ref, "stopped")]
 
 
@@ -199,7 +199,7 @@ async def test_stashed_messages_survive_the_process(system: ActorSystem) -> None
     ref = on_process(system, Busybody)
     for item in ("become", "a", "b"):
         ref.tell(item)
-    await until(lambda: ref._processed == 3 and not ref.load)
+    await turns_until(lambda: ref._processed == 3 and not ref.load)
     os.kill(ref.pid, signal.SIGKILL)
     await Heard(system, ActorRestarted).wait()
     assert await ref.ask("notes") == ["a", "b"]
@@ -256,7 +256,7 @@ async def ended_ask(ref: Any, asked: asyncio.Future[Any]) -> None:
 async def test_an_actor_that_is_stopped_for_failing_runs_its_last_hook(tmp_path: Path) -> None:
     stop = OneForOne(decide=lambda error: Directive.STOP)
     path = tmp_path / "notes"
-    async with ActorSystem("test", supervision=stop) as system:
+    async with ActorSystem("test", supervision=stop, **PATIENT) as system:
         ref = on_process(system, Hooked, str(path))
         with pytest.raises(ValueError, match="as told"):
             await ref.ask("fail")
@@ -313,7 +313,7 @@ async def test_a_supervisor_restarts_its_group_of_processes(system: ActorSystem)
     specs = [Spec(Counter, name="a", dispatcher="process"), Spec(Counter, name="b")]
     restarts = Heard(system, ActorRestarted)
     system.spawn(Supervisor, children=specs, strategy=OneForAll(), name="top")
-    await until(lambda: system.lookup("/user/top/b"))
+    await turns_until(lambda: system.lookup("/user/top/b"))
     a: Any = system.lookup("/user/top/a")
     with pytest.raises(ProcessDied):
         await a.ask(Die("kill"))
@@ -335,7 +335,7 @@ async def test_stop_for_good_tells_the_parent(system: ActorSystem) -> None:
     ref: Any = await parent.ask("go")
     with pytest.raises(ProcessDied):
         await ref.ask(Die("kill"))
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert isinstance(seen[0].error, ProcessDied)
 
 
@@ -343,7 +343,7 @@ async def test_kill_cancels_a_handler_that_waits(system: ActorSystem, tmp_path: 
     ref = on_process(system, Sleeper)
     path = tmp_path / "sleeping"
     asked = asyncio.ensure_future(ref.ask(str(path), timeout=30))
-    await until(path.exists)
+    await turns_until(path.exists)
     pid = ref.pid
     ref.kill()
     with pytest.raises(ActorStopped, match="killed"):
@@ -360,7 +360,7 @@ async def test_kill_ends_a_process_that_does_not_react(
     ref = on_process(system, Blocking)
     path = tmp_path / "never"
     asked = asyncio.ensure_future(ref.ask([str(path), deaf], timeout=30))
-    await until(path.with_suffix(".reached").exists)
+    await turns_until(path.with_suffix(".reached").exists)
     pid = ref.pid
     ref.kill()
     with pytest.raises(ActorStopped, match="killed"):

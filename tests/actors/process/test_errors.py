@@ -18,7 +18,7 @@ from tests.actors.process.kit import Odd
         (3, (3, None, "exit status 3")),
         (-9, (None, "SIGKILL", "killed by SIGKILL")),
         (-250, (None, "signal 250", "killed by signal 250")),
-        (None, (None, None, "unknown end")),
+        (None, (None, None, "unknown cause")),
     ],
 )
 def test_a_death_says_how(exit_code: int | None, facts: tuple[Any, ...]) -> None:

@@ -12,7 +12,7 @@ import signal
 from typing import Any
 
 from holon_actors import ActorSystem, DeadLetter, OneForOne, ProcessDied
-from tests.actors.kit import Collector, Heard, until
+from tests.actors.kit import PATIENT, Collector, Heard, turns_until
 from tests.actors.process.kit import Add, Counter, Tell
 
 KILLS = 25
@@ -23,7 +23,7 @@ async def test_every_ask_ends_and_order_holds_when_processes_are_killed_under_lo
 ) -> None:
     rng = random.Random(7)
     patient = OneForOne(max_restarts=10_000)
-    async with ActorSystem("test", supervision=patient) as system:
+    async with ActorSystem("test", supervision=patient, **PATIENT) as system:
         letters = Heard(system, DeadLetter)
         refs: list[Any] = [system.spawn(Counter, dispatcher="process") for _ in range(3)]
         seen: list[list[int]] = [[] for _ in refs]
@@ -50,7 +50,7 @@ async def test_every_ask_ends_and_order_holds_when_processes_are_killed_under_lo
                 with contextlib.suppress(ProcessLookupError):  # its end has not been heard of yet
                     os.kill(pid, signal.SIGKILL)
             wanted = before + rng.randrange(5)
-            await until(lambda: len(outcomes) > wanted)  # noqa: B023
+            await turns_until(lambda: len(outcomes) > wanted)  # noqa: B023
         over.set()
         await asyncio.gather(*loads)
         for ref in refs:

@@ -16,7 +16,7 @@ import psutil
 import pytest
 
 from holon_actors import ActorRestarted, ActorSystem
-from tests.actors.kit import Heard, ended, until
+from tests.actors.kit import PATIENT, Heard, ended, turns_until
 from tests.actors.process.kit import Add, Blocking, Counter, Pid, Starting
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -34,10 +34,10 @@ def descriptors() -> list[str]:
 
 
 async def test_a_shutdown_leaves_no_process_and_no_descriptor(children: Any) -> None:
-    async with ActorSystem("first") as system:  # starts the fork server, which is shared
+    async with ActorSystem("first", **PATIENT) as system:  # starts the fork server, which is shared
         await system.spawn(Counter, dispatcher="process").ask(Pid(), timeout=30)
     before = descriptors()
-    async with ActorSystem("test") as system:
+    async with ActorSystem("test", **PATIENT) as system:
         refs = [system.spawn(Counter, dispatcher="process") for _ in range(3)]
         pids = [await ref.ask(Pid()) for ref in refs]
         assert {child.pid for child in children()} == {*pids}
@@ -60,11 +60,11 @@ async def test_an_actor_that_ends_takes_its_descriptors_along(system: ActorSyste
 
 
 async def test_a_shutdown_ends_a_process_that_blocks(children: Any, tmp_path: Path) -> None:
-    system = ActorSystem("test")
+    system = ActorSystem("test", **PATIENT)
     ref: Any = system.spawn(Blocking, dispatcher="process")
     path = tmp_path / "never"
     ref.tell([str(path), True])
-    await until(path.with_suffix(".reached").exists)
+    await turns_until(path.with_suffix(".reached").exists)
     pid = ref.pid
     await system.shutdown(timeout=0.05)
     assert not psutil.pid_exists(pid)
@@ -72,7 +72,7 @@ async def test_a_shutdown_ends_a_process_that_blocks(children: Any, tmp_path: Pa
 
 
 async def test_a_shutdown_ends_a_process_that_is_just_starting(children: Any) -> None:
-    async with ActorSystem("test") as system:
+    async with ActorSystem("test", **PATIENT) as system:
         system.spawn(Counter, dispatcher="process")
     assert children() == []
 
@@ -83,7 +83,7 @@ async def test_programs_that_an_actor_has_started_end_with_its_process(system: A
     assert psutil.pid_exists(program)
     ref.stop()
     await ended(system, ref)
-    await until(lambda: not alive(program))
+    await turns_until(lambda: not alive(program))
 
 
 def alive(pid: int) -> bool:
@@ -101,7 +101,7 @@ async def test_a_fork_server_that_dies_is_replaced(system: ActorSystem) -> None:
     os.kill(forkserver, signal.SIGKILL)
     await restarts.wait()
     assert await ref.ask(Add(1)) == 1
-    await until(lambda: not alive(pid))
+    await turns_until(lambda: not alive(pid))
 
 
 _PROGRAM = """
@@ -133,10 +133,10 @@ async def test_the_death_of_the_system_ends_all_its_processes(tmp_path: Path) ->
         idle = await asyncio.to_thread(lines.readline)
         others = await asyncio.to_thread(lines.readline)
         pids = [int(idle.split()[0]), *map(int, others.split())]
-        await until(path.with_suffix(".reached").exists)
+        await turns_until(path.with_suffix(".reached").exists)
         program.kill()
         program.wait()
-        await until(lambda: not any(map(alive, pids)))
+        await turns_until(lambda: not any(map(alive, pids)))
 
 
 _SCRIPT = """

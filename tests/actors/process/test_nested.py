@@ -9,7 +9,7 @@ from typing import Any
 import psutil
 
 from holon_actors import ActorRestarted, ActorSystem, Terminated
-from tests.actors.kit import Heard, ended, ends_seen, on_process, until
+from tests.actors.kit import PATIENT, Heard, ended, ends_seen, on_process, turns_until
 from tests.actors.process.kit import Add, Pid
 from tests.actors.process.tree import Ask, Branch, grown
 
@@ -21,7 +21,7 @@ async def test_everybody_reaches_an_actor_in_the_innermost_process(system: Actor
     assert await leaf.ask(Pid()) == await branches[-1].ask("pid")
     assert await system.ref(str(leaf.address)).ask(Add(1)) == 1
     for total, asking in enumerate([*branches, cousin], start=2):
-        assert await asking.ask(Ask(leaf, Add(1)), timeout=20) == total
+        assert await asking.ask(Ask(leaf, Add(1)), timeout=30) == total
 
 
 async def test_the_innermost_process_reaches_everybody(system: ActorSystem) -> None:
@@ -33,12 +33,12 @@ async def test_the_innermost_process_reaches_everybody(system: ActorSystem) -> N
 
 async def test_other_nodes_reach_an_actor_in_a_nested_process() -> None:
     async with (
-        ActorSystem("here", bind="inproc://here") as here,
-        ActorSystem("there", bind="inproc://there") as there,
+        ActorSystem("here", bind="inproc://here", **PATIENT) as here,
+        ActorSystem("there", bind="inproc://there", **PATIENT) as there,
     ):
         branches = await grown(on_process(here, Branch), 1)
         leaf: Any = await branches[-1].ask("leaf")
-        assert await there.ref(str(leaf.address)).ask(Add(1), timeout=20) == 1
+        assert await there.ref(str(leaf.address)).ask(Add(1), timeout=30) == 1
 
 
 async def test_the_end_of_an_actor_in_a_nested_process_is_reported_to_all_its_watchers(
@@ -50,7 +50,7 @@ async def test_the_end_of_an_actor_in_a_nested_process_is_reported_to_all_its_wa
     await cousin.ask(["watch", leaf])
     seen = await ends_seen(system, leaf)
     leaf.stop()
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert seen == [Terminated(leaf, "stopped")]
     while not (told := await cousin.ask("ended")):
         pass
@@ -62,7 +62,7 @@ async def test_nested_processes_end_with_the_outermost(system: ActorSystem) -> N
     pids: Any = [await branch.ask("pid") for branch in branches]
     branches[0].stop()
     await ended(system, branches[0])
-    await until(lambda: not any(map(psutil.pid_exists, pids)))
+    await turns_until(lambda: not any(map(psutil.pid_exists, pids)))
 
 
 async def test_the_death_of_a_process_ends_those_below_it(system: ActorSystem) -> None:
@@ -71,5 +71,5 @@ async def test_the_death_of_a_process_ends_those_below_it(system: ActorSystem) -
     pids: Any = [await branch.ask("pid") for branch in branches]
     os.kill(pids[0], signal.SIGKILL)
     await restarts.wait()
-    await until(lambda: not any(map(psutil.pid_exists, pids)))
+    await turns_until(lambda: not any(map(psutil.pid_exists, pids)))
     assert await (await grown(branches[0], 1))[-1].ask("pid") not in pids

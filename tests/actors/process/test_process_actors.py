@@ -25,6 +25,7 @@ from holon_actors import (
     Terminated,
 )
 from tests.actors.kit import (
+    PATIENT,
     Collector,
     Echo,
     Heard,
@@ -33,7 +34,7 @@ from tests.actors.kit import (
     ends_seen,
     on_process,
     turns,
-    until,
+    turns_until,
 )
 from tests.actors.process.arrays import Numbers
 from tests.actors.process.kit import (
@@ -77,7 +78,7 @@ async def test_messages_are_handled_in_order(system: ActorSystem) -> None:
     for n in range(100):
         ref.tell(Tell(collector, n))
     await ref.ask(Add(0))
-    await until(lambda: len(seen) == 100)
+    await turns_until(lambda: len(seen) == 100)
     assert seen == list(range(100))
 
 
@@ -95,7 +96,7 @@ async def test_its_messages_have_it_as_sender(system: ActorSystem) -> None:
     other = system.spawn(Scripted, lambda me, message, sender: senders.append(sender))
     ref = on_process(system, Counter)
     await ref.ask(Tell(other, "x"))
-    await until(lambda: senders)
+    await turns_until(lambda: senders)
     assert senders == [ref]
 
 
@@ -184,7 +185,7 @@ async def test_timers_pipes_and_receive_timeouts_work(system: ActorSystem) -> No
         while note not in await ref.ask("notes"):
             pass
     await ref.ask("quiet")
-    await until(lambda: seen == ["quiet"])  # to ask would keep it from being quiet
+    await turns_until(lambda: seen == ["quiet"])  # to ask would keep it from being quiet
 
 
 async def test_it_is_notified_of_the_end_of_an_actor_that_it_watches(system: ActorSystem) -> None:
@@ -211,7 +212,7 @@ async def test_watchers_are_notified_of_its_end(system: ActorSystem) -> None:
     ref = on_process(system, Counter)
     seen = await ends_seen(system, ref)
     ref.tell("stop")
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert seen == [Terminated(ref, "stopped")]
 
 
@@ -252,7 +253,7 @@ async def test_a_handler_that_blocks_its_process_blocks_nobody_else(
     ref = on_process(system, Blocking)
     path = tmp_path / "go"
     blocked = asyncio.ensure_future(ref.ask([str(path), False], timeout=30))
-    await until(path.with_suffix(".reached").exists)
+    await turns_until(path.with_suffix(".reached").exists)
     assert await system.spawn(Echo).ask("x") == "x"
     with pytest.raises(AskTimeout):
         await ref.ask("hello", timeout=0.01)
@@ -266,7 +267,7 @@ async def test_mailboxes_are_bounded_and_sorted_as_for_other_actors(
     bounded = on_process(system, Blocking, mailbox=Bounded(1))
     path = tmp_path / "go"
     blocked = asyncio.ensure_future(bounded.ask([str(path), False], timeout=30))
-    await until(path.with_suffix(".reached").exists)
+    await turns_until(path.with_suffix(".reached").exists)
     bounded.tell("hello")
     with pytest.raises(MailboxFull):
         await bounded.ask("hello")
@@ -279,7 +280,7 @@ async def test_mailboxes_are_bounded_and_sorted_as_for_other_actors(
     sorting = on_process(system, Counter, mailbox=first)
     for n in (3, 1, 2):
         sorting.tell(Tell(collector, n))
-    await until(lambda: len(seen) == 3)
+    await turns_until(lambda: len(seen) == 3)
     assert seen == [1, 2, 3]
 
 
@@ -301,7 +302,7 @@ async def test_the_end_of_its_child_is_reported_in_both_processes(system: ActorS
     kid: Any = await ref.ask("kid")
     seen = await ends_seen(system, kid)
     kid.stop()
-    await until(lambda: seen)
+    await turns_until(lambda: seen)
     assert seen == [Terminated(kid, "stopped")]
     while not (told := await ref.ask("ended")):
         pass
@@ -320,7 +321,7 @@ async def test_stop_lets_the_current_message_finish(system: ActorSystem, tmp_pat
     ref = on_process(system, Blocking)
     path = tmp_path / "go"
     current = asyncio.ensure_future(ref.ask([str(path), False], timeout=30))
-    await until(path.with_suffix(".reached").exists)
+    await turns_until(path.with_suffix(".reached").exists)
     ref.tell("unread")
     ref.stop()
     path.touch()
@@ -354,19 +355,19 @@ async def test_a_process_actor_can_have_process_actors(system: ActorSystem) -> N
     assert answer == 1
     ref.stop()
     await ended(system, ref)
-    await until(lambda: not psutil.pid_exists(inner))
+    await turns_until(lambda: not psutil.pid_exists(inner))
 
 
 async def test_process_actors_and_other_nodes_reach_each_other() -> None:
     async with (
-        ActorSystem("here", bind="inproc://here") as here,
-        ActorSystem("there", bind="inproc://there") as there,
+        ActorSystem("here", bind="inproc://here", **PATIENT) as here,
+        ActorSystem("there", bind="inproc://there", **PATIENT) as there,
     ):
         echo = there.spawn(Echo, name="echo")
         ref = on_process(here, Busybody, here.ref(str(echo.address)), name="busy")
         afar = there.ref(str(ref.address))
-        assert await afar.ask("ask other", timeout=10) == "question"
-        own, _, itself, _ = await afar.ask("who", timeout=10)
+        assert await afar.ask("ask other", timeout=30) == "question"
+        own, _, itself, _ = await afar.ask("who", timeout=30)
         assert own == str(ref.address)
         assert itself == ref
         assert (await afar.ask("other")) == echo

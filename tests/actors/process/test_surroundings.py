@@ -17,7 +17,7 @@ import pytest
 from holon_actors import ActorRestarted, ActorSystem
 from holon_actors.actors.admin import Inspect
 from holon_actors.actors.process import ProcessDied
-from tests.actors.kit import Heard, turns, until
+from tests.actors.kit import PATIENT, Heard, turns, turns_until
 from tests.actors.process.kit import (
     PLACE,
     Blocking,
@@ -66,15 +66,15 @@ async def test_it_sees_the_context_variables_that_an_actor_on_the_loop_sees(
     dispatcher: Any,
 ) -> None:
     PLACE.set("start of the system")
-    async with ActorSystem("placed") as system:
+    async with ActorSystem("placed", **PATIENT) as system:
         PLACE.set("spawn")
         ref = system.spawn(Placed, dispatcher=dispatcher)
         PLACE.set("ask")
         usual = "start of the system"
-        assert await ref.ask("seen", timeout=20) == ["spawn", usual, usual]
+        assert await ref.ask("seen", timeout=30) == ["spawn", usual, usual]
         with pytest.raises(ValueError, match="as told"):
-            await ref.ask("fail", timeout=20)
-        assert (await ref.ask("seen", timeout=20))[0] == usual  # of the restart
+            await ref.ask("fail", timeout=30)
+        assert (await ref.ask("seen", timeout=30))[0] == usual  # of the restart
 
 
 async def test_programs_that_it_starts_do_not_inherit_its_link(system: ActorSystem) -> None:
@@ -88,7 +88,7 @@ async def test_a_death_is_noticed_also_where_signals_are_blocked(system: ActorSy
     try:
         ref = system.spawn(Counter, dispatcher="process")
         with pytest.raises(ProcessDied, match="exit status 3"):
-            await ref.ask(Die("exit"), timeout=20)
+            await ref.ask(Die("exit"), timeout=30)
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
@@ -100,10 +100,10 @@ async def test_a_process_that_writes_garbage_to_its_link_is_ended_and_replaced(
     restarts = Heard(system, ActorRestarted)
     ref = system.spawn(Garbling, dispatcher="process")
     with pytest.raises(ProcessDied) as caught:
-        await ref.ask(garbage, timeout=20)
+        await ref.ask(garbage, timeout=30)
     assert isinstance(caught.value.__cause__, ValueError)
     await restarts.wait()
-    assert await ref.ask("fine", timeout=20) == "fine"
+    assert await ref.ask("fine", timeout=30) == "fine"
 
 
 async def test_a_snapshot_has_its_process_number(system: ActorSystem) -> None:
@@ -114,36 +114,38 @@ async def test_a_snapshot_has_its_process_number(system: ActorSystem) -> None:
 
 async def test_other_nodes_reach_the_children_that_it_has_in_its_process() -> None:
     async with (
-        ActorSystem("here", bind="inproc://here") as here,
-        ActorSystem("there", bind="inproc://there") as there,
+        ActorSystem("here", bind="inproc://here", **PATIENT) as here,
+        ActorSystem("there", bind="inproc://there", **PATIENT) as there,
     ):
         ref = here.spawn(Parent, dispatcher="process", name="parent")
-        kid: Any = await ref.ask("kid", timeout=20)
+        kid: Any = await ref.ask("kid", timeout=30)
         afar = there.ref(str(kid.address))
-        assert await afar.ask("hello", timeout=20) == "hello"
+        assert await afar.ask("hello", timeout=30) == "hello"
 
 
 @pytest.fixture
 async def seen(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ActorSystem]:
     """A system with access for `holon attach`."""
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
-    async with ActorSystem("seen", attach=True) as system:
+    async with ActorSystem("seen", attach=True, **PATIENT) as system:
         yield system
 
 
 async def inspected(system: ActorSystem, path: str) -> Any:
     admin = system.lookup("/system/admin")
     assert admin is not None
-    return await admin.ask(Inspect(path), timeout=20)
+    return await admin.ask(Inspect(path), timeout=30)
 
 
 async def test_the_stack_of_a_blocked_process_can_be_read(
-    seen: ActorSystem, tmp_path: Path
+    seen: ActorSystem, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("holon_actors.actors.process.stack_dumps._ANSWER_S", 30.0)
+    monkeypatch.setattr("holon_actors.actors.process.stack_dumps._QUIET_S", 1.0)
     ref = seen.spawn(Blocking, dispatcher="process", name="stuck")
     path = tmp_path / "go"
     asked = asyncio.ensure_future(ref.ask([str(path), True], timeout=30))
-    await until(path.with_suffix(".reached").exists)
+    await turns_until(path.with_suffix(".reached").exists)
     for detail in await asyncio.gather(*(inspected(seen, "/user/stuck") for _ in range(2))):
         assert detail.stack.where == "process"
         assert detail.stack.frames[0].function == "receive"
@@ -165,5 +167,5 @@ async def test_a_suspended_process_is_reported_as_not_answering(seen: ActorSyste
         detail = await inspected(seen, "/user/stopped")
     finally:
         os.kill(pid, signal.SIGCONT)
-    assert "does not answer" in detail.stack.waits_for
+    assert "does not respond" in detail.stack.waits_for
     assert await ref.ask("inherited") == [0, 1, 2]

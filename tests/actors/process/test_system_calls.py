@@ -21,7 +21,7 @@ from holon_actors import (
     NameTaken,
     UnpicklableActor,
 )
-from tests.actors.kit import Collector, Echo, Scripted, ended, on_process, until
+from tests.actors.kit import Collector, Echo, Scripted, ended, on_process, turns_until
 from tests.actors.process.kit import Add, Counter, Pid
 from tests.actors.process.tree import Calling, Member, grown
 
@@ -66,9 +66,11 @@ async def test_questions_are_answered_by_the_system(system: ActorSystem, depth: 
 
 @DEPTHS
 async def test_settings_are_those_of_the_system(depth: int) -> None:
-    async with ActorSystem("here", bind="inproc://here", max_actors=17, heartbeat=9.0) as system:
+    async with ActorSystem(
+        "here", bind="inproc://here", max_actors=17, heartbeat=29.0, ask_timeout=30.0
+    ) as system:
         seen = await (await caller(system, depth)).ask("settings", timeout=30)
-        assert seen == [system.name, system.endpoint, "inproc://here", 17, 9.0]
+        assert seen == [system.name, system.endpoint, "inproc://here", 17, 29.0]
 
 
 async def test_groups_are_those_of_the_system(system: ActorSystem) -> None:
@@ -101,7 +103,7 @@ async def test_events_of_the_system_are_heard(system: ActorSystem, depth: int) -
     assert heard[1][0] == "DeadLetter"
     assert "<lambda>" in heard[1][1], "what cannot be pickled is sent as text"
     await member.ask("listen no more")
-    await until(lambda: not system.events.heard)
+    await turns_until(lambda: not system.events.heard)
 
 
 async def test_an_actor_in_a_process_can_be_sent_events(system: ActorSystem) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorSystem, DeadLetter, Terminated
-from tests.actors.kit import Collector, Heard, on_process, until
+from tests.actors.kit import Collector, Heard, on_process, turns_until
 from tests.actors.process.kit import Add, Counter, Tell
 
 
@@ -57,8 +57,8 @@ async def test_it_handles_what_came_before_the_stop(system: ActorSystem) -> None
         ref.tell(Tell(collector, n))
     ref.stop(drain=True)
     ref.tell(Add(1))
-    assert await ref.wait_stopped(20) == "stopped"
-    await until(lambda: len(seen) == 20)
+    assert await ref.wait_stopped(30) == "stopped"
+    await turns_until(lambda: len(seen) == 20)
     assert seen == list(range(20))
     assert [letter.message for letter in letters] == [Add(1)]
 
@@ -69,7 +69,7 @@ async def test_what_a_child_in_its_process_has_sent_comes_before_its_end(
 ) -> None:
     ref = on_process(system, Employer, kind)
     ref.tell("hire")
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(30):
         while len(heard := await ref.ask("heard")) < 6:
             pass
     assert heard == [0, 1, 2, 3, 4, "stopped"]
@@ -79,7 +79,7 @@ async def test_unwatch_drops_the_end_of_a_child_in_its_process(system: ActorSyst
     ref = on_process(system, Employer, "loop")
     ref.tell("hire")
     ref.tell("forget")
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(30):
         while 4 not in await ref.ask("heard"):
             pass
     assert await ref.ask("heard") == [0, 1, 2, 3, 4]
@@ -93,6 +93,6 @@ async def test_a_thread_asks_it_in_order_with_its_tells(system: ActorSystem) -> 
         for _ in range(10):
             ref.tell(Add(1))
             sums.append(ref.ask_future(Add(0)))
-        return [total.result(20) for total in sums]
+        return [total.result(30) for total in sums]
 
     assert await asyncio.to_thread(use) == list(range(1, 11))

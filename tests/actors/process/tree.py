@@ -34,7 +34,7 @@ class Branch(Actor):
             case "ended":
                 return self.ended
             case Ask(ref=ref, what=what):
-                return await self.ask(ref, what, timeout=20)
+                return await self.ask(ref, what, timeout=30)
             case ["watch", ref]:
                 self.watch(ref)
             case Terminated(ref=ref, reason=reason):
@@ -96,15 +96,15 @@ class Calling(Branch):
             case "fail":
                 raise ValueError("as told")
             case ["ask", ref, what]:
-                return self.ask_blocking(ref, what, timeout=20)
+                return self.ask_blocking(ref, what, timeout=30)
             case ["ask briefly", ref, what]:
                 return self.ask_blocking(ref, what, timeout=0.01)
             case ["ask all", refs, what]:
-                futures = [ref.ask_future(what, timeout=20) for ref in refs]
+                futures = [ref.ask_future(what, timeout=30) for ref in refs]
                 return [future.result() for future in reversed(futures)]
             case ["end", ref]:
                 ref.stop(drain=True)
-                return await ref.wait_stopped(20)
+                return await ref.wait_stopped(30)
             case "ask with no message":
                 return self.ask_blocking(sender or self.parent, self)
             case "ask itself":

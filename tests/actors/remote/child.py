@@ -6,11 +6,12 @@ import asyncio
 import sys
 
 from holon_actors import ActorSystem
+from tests.actors.kit import PATIENT
 from tests.actors.remote.kit import Account
 
 
 async def main(name: str, endpoint: str) -> None:
-    async with ActorSystem(name, bind=endpoint, heartbeat=0.4, attach=False) as system:
+    async with ActorSystem(name, bind=endpoint, attach=False, **PATIENT) as system:
         system.spawn(Account, 5, name="ada")
         print(system.endpoint, system.incarnation, flush=True)  # noqa: T201
         loop = asyncio.get_running_loop()

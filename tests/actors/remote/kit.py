@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from holon_actors import Actor, ActorSystem, Request, message
+from tests.actors.kit import PATIENT
 
 TRANSPORTS = ("inproc", "ipc", "tcp")
 
@@ -110,12 +111,23 @@ def endpoint(transport: str, tmp_path: Any, name: str) -> str:
 @contextlib.asynccontextmanager
 async def two(transport: str, tmp_path: Any, **options: Any) -> AsyncIterator[Any]:
     """Two systems that listen, "one" and "two"."""
-    options = {"heartbeat": 0.5, "attach": False, **options}
+    options = {**PATIENT, "attach": False, **options}
     async with (
         ActorSystem("one", bind=endpoint(transport, tmp_path, "one"), **options) as one,
         ActorSystem("two", bind=endpoint(transport, tmp_path, "two"), **options) as other,
     ):
         yield one, other
+
+
+def lose_patience(system: ActorSystem) -> None:
+    """Have the open links of a patient system time out soon. Call it once the peer is silent, so
+    that no short limit applies while the peer has to respond.
+    """
+    node = system._remote
+    for conversation in node.conversations():
+        conversation.session._silence_s = 0.05
+        conversation.session.wake_at = system.clock()
+    node.wake_by(system.clock())
 
 
 def sizes(system: ActorSystem) -> dict[str, int]:

@@ -17,8 +17,9 @@ from holon_actors import ActorSystem, LinkDown, NodeUnreachable
 from holon_actors.actors.remote import packets
 from holon_actors.actors.remote.packets import Greeting
 from holon_actors.actors.remote.settings import LinkSettings
-from tests.actors.kit import Heard, until
+from tests.actors.kit import PATIENT, Heard, turns_until
 from tests.actors.remote.kit import Account, Listener, Total, sizes
+from tests.support.soak import runs
 
 
 class Stranger:
@@ -47,7 +48,7 @@ class Stranger:
 
     async def greet(self) -> None:
         self.channel.send([packets.head(packets.HELLO, 0, 7) + self.greeting.pack()])
-        await until(lambda: self.heard)
+        await turns_until(lambda: self.heard)
 
     def data(self, body: bytes, *buffers: bytes) -> None:
         self.number += 1
@@ -60,16 +61,16 @@ class Stranger:
 
 @pytest.fixture
 async def node() -> Any:
-    async with ActorSystem("node", bind="inproc://node", attach=False) as system:
+    async with ActorSystem("node", bind="inproc://node", attach=False, **PATIENT) as system:
         system.spawn(Account, 3, name="ada")
         yield system
 
 
 async def works(node: ActorSystem) -> None:
     """Check that another node is still served."""
-    async with ActorSystem("other", attach=False) as other:
+    async with ActorSystem("other", attach=False, **PATIENT) as other:
         ref = other.ref(f"holon://node@{node.endpoint}/user/ada")
-        assert await ref.ask(Total(), timeout=10) == 3
+        assert await ref.ask(Total(), timeout=30) == 3
 
 
 BAD_BODIES = {
@@ -106,8 +107,8 @@ async def test_bad_envelopes_drop_the_link_with_a_reason(node: ActorSystem, body
     await stranger.greet()
     stranger.data(body)
     await downs.wait()
-    assert downs[0].reason.startswith("broke the rules")
-    await until(lambda: packets.GONE in stranger.kinds())
+    assert downs[0].reason.startswith("protocol violation")
+    await turns_until(lambda: packets.GONE in stranger.kinds())
     await works(node)
 
 
@@ -120,7 +121,7 @@ async def test_values_that_no_node_puts_in_a_run_are_messages_like_any_other(
     await stranger.greet()
     odd = [(1, None, None), None, [], "text", (2, 2, 2)]
     stranger.data(Encoder().pack((5, 1, "/user/ear"), None) + Encoder().pack((12, 1, 0), odd) * 2)
-    await until(lambda: len(seen) == 10)
+    await turns_until(lambda: len(seen) == 10)
     assert seen == [(value, None) for value in odd * 2]
 
 
@@ -130,11 +131,11 @@ async def test_an_answer_that_cannot_be_read_ends_the_ask_with_the_session(
     stranger = Stranger(node)
     await stranger.greet()
     stranger.data(Encoder().pack((5, 1, "/user/ada"), None))
-    await until(lambda: sizes(node)["conversations"])
+    await turns_until(lambda: sizes(node)["conversations"])
     asking = asyncio.create_task(
         node.ref("holon://stranger@client:0/user/x").ask(Total(), timeout=math.inf)
     )
-    await until(lambda: sizes(node)["asks"])
+    await turns_until(lambda: sizes(node)["asks"])
     stranger.data(Encoder().pack((3, 1), None)[:-1] + b"\xa1")  # a value that ends early
     with pytest.raises(NodeUnreachable):
         await asking
@@ -158,7 +159,7 @@ async def test_a_peer_that_acknowledges_nothing_is_dropped_before_its_answers_fi
             assert all(messages <= 900 and size <= 200_000 for messages, size in held)
             await asyncio.sleep(0)
     await downs.wait()
-    assert "acknowledges too little" in downs[0].reason
+    assert "send buffer is full" in downs[0].reason
     await works(node)
 
 
@@ -189,7 +190,7 @@ class Keyed:
 async def test_with_keys_nobody_pushes_out_a_connected_node_by_claiming_its_endpoint(
     node: ActorSystem,
 ) -> None:
-    async with ActorSystem("other", bind="inproc://other", attach=False) as other:
+    async with ActorSystem("other", bind="inproc://other", attach=False, **PATIENT) as other:
         assert await other.ref(f"holon://node@{node.endpoint}/user/ada").ask(Total()) == 3
         facts = {"endpoint": "inproc:other", "incarnation": 1 << 50, "heartbeat_ms": 0}
         for name, kind in (("mallory", packets.REFUSE), ("other", packets.WELCOME)):
@@ -250,17 +251,19 @@ async def test_handshakes_that_are_not_completed_are_forgotten(node: ActorSystem
     assert kinds.count(packets.WELCOME) == limit
     assert sizes(node)["conversations"] == limit
     for conversation in node._remote._by_nonce.values():
-        conversation.session._opened_at -= 10  # as if the time had passed
+        conversation.session._opened_at -= (
+            node._remote.settings.opening_s
+        )  # as if the time had passed
         conversation.session.wake_at = node.clock()
     node._remote._tick()
-    await until(lambda: not any(sizes(node).values()))
+    await turns_until(lambda: not any(sizes(node).values()))
     await works(node)
 
 
 async def test_packets_for_sessions_of_other_nodes_change_nothing(
     node: ActorSystem,
 ) -> None:
-    async with ActorSystem("other", attach=False) as other:
+    async with ActorSystem("other", attach=False, **PATIENT) as other:
         ref = other.ref(f"holon://node@{node.endpoint}/user/ada")
         assert await ref.ask(Total()) == 3
         (conversation,) = node._remote._by_nonce.values()
@@ -273,7 +276,7 @@ async def test_packets_for_sessions_of_other_nodes_change_nothing(
             name="other", endpoint=other._remote.addresses.endpoint, incarnation=9, heartbeat_ms=0
         )
         stranger.channel.send([packets.head(packets.HELLO, 0, 7) + hello.pack()])
-        await until(lambda: packets.WELCOME in stranger.kinds())
+        await turns_until(lambda: packets.WELCOME in stranger.kinds())
         assert await ref.ask(Total()) == 3
         assert conversation in node._remote._by_nonce.values()
 
@@ -290,6 +293,7 @@ def test_random_bytes_raise_only_packet_errors(frames: list[bytes]) -> None:
             continue
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(
     name=st.text(max_size=50),
     endpoint=st.text(max_size=50),

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from holon_transports.codec import dumps, loads
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holon_actors import (
@@ -21,6 +21,7 @@ from holon_actors import (
     register_error,
 )
 from holon_actors.actors.remote.error_codec import describe, rebuild
+from tests.support.soak import runs
 
 ADDRESS = Address("bank", "/user/ada", 3, "127.0.0.1:1")
 
@@ -101,6 +102,7 @@ def test_a_class_that_is_not_on_the_list_is_never_created(name: str) -> None:
     assert isinstance(rebuild([name, name, "x", [], {}, ""]), RemoteError)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text() | st.sampled_from(["ValueError"]),
@@ -111,6 +113,7 @@ def test_any_data_is_rebuilt_as_an_error_without_raising(value: Any) -> None:
     assert isinstance(rebuild(value), BaseException)
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(
     st.lists(st.integers() | st.text() | st.lists(st.none()), max_size=6),
     st.sampled_from(
@@ -136,7 +139,7 @@ def test_an_error_whose_text_raises_still_travels() -> None:
 
     back = travelled(Mute())
     assert isinstance(back, RemoteError)
-    assert "cannot be had" in back.message
+    assert "str() of the error raised" in back.message
 
 
 def test_the_error_of_a_file_names_the_file() -> None:

@@ -14,6 +14,7 @@ from holon_transports.keys import write_key_pair
 from holon_transports.security import Curve
 
 from holon_actors import ActorSystem, NodeUnreachable
+from tests.actors.kit import PATIENT
 from tests.actors.remote.kit import Account, Add, Total
 from tests.support.waiting import until
 
@@ -32,13 +33,13 @@ class Site:
     def learn(self, other: Site) -> None:
         shutil.copy(other.files.public_path, self.known / f"{other.name}.key")
 
-    def system(self, bind: str | None = None) -> ActorSystem:
+    def system(self, bind: str | None = None, **options: Any) -> ActorSystem:
         return ActorSystem(
             self.name,
             bind=bind,
             security=Curve(key=self.files.secret_path, authorized=self.known),
-            heartbeat=0.5,
             attach=False,
+            **(PATIENT | options),
         )
 
 
@@ -67,7 +68,7 @@ async def test_a_stranger_is_refused_and_both_ends_say_why(
         ref = here.ref(there.spawn(Account, 5).address)
         with pytest.raises(NodeUnreachable) as refused:
             await ref.ask(Total())
-        assert "our key is not authorised there" in refused.value.reason
+        assert "not authorised" in refused.value.reason
         await until(lambda: any("has its key" in record.getMessage() for record in caplog.records))
 
 
@@ -77,8 +78,9 @@ async def test_a_server_with_another_key_than_the_known_one_is_not_believed(
     bank, stranger = Site(tmp_path, "bank"), Site(tmp_path / "elsewhere", "bank")
     shop = Site(tmp_path, "shop", stranger)
     bank.learn(shop)
-    async with bank.system(bind) as there, shop.system() as here:
+    # The link fails in any case: by the handshake, or else by the short heartbeat.
+    async with bank.system(bind) as there, shop.system(heartbeat=0.5) as here:
         ref = here.ref(there.spawn(Account, 5).address)
         with pytest.raises(NodeUnreachable) as unreachable:
-            await ref.ask(Total(), timeout=10)
+            await ref.ask(Total(), timeout=30)
         assert unreachable.value.reason

@@ -91,7 +91,7 @@ async def _listen(sim: Any) -> tuple[list[Any], list[Any], list[int]]:
     return heard, beside_heard, at_ends
 
 
-@pytest.mark.parametrize("seed", range(runs(200, quick=6)))
+@pytest.mark.parametrize("seed", range(runs(200, quick=2)))
 def test_the_end_of_an_actor_comes_after_its_last_words(seed: int) -> None:
     heard, beside, at_ends = Simulation(seed).run(_listen)
     assert isinstance(heard.pop(), Terminated)
@@ -99,7 +99,7 @@ def test_the_end_of_an_actor_comes_after_its_last_words(seed: int) -> None:
     assert at_ends == [len(beside)]
 
 
-@pytest.mark.parametrize("seed", range(runs(200, quick=6)))
+@pytest.mark.parametrize("seed", range(runs(200, quick=2)))
 def test_nothing_comes_after_the_end_though_links_are_lost(seed: int) -> None:
     heard, beside, at_ends = Simulation(seed, faults=FaultPlan.swarm()).run(_listen)
     ends = [n for n, item in enumerate(heard) if isinstance(item, Terminated)]

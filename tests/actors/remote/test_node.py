@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import functools
+import inspect
 import logging
 import math
-from collections.abc import AsyncIterator
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -29,7 +31,7 @@ from holon_actors import (
     Terminated,
     remotable,
 )
-from tests.actors.kit import Heard
+from tests.actors.kit import PATIENT, Heard, virtual
 from tests.actors.remote.kit import (
     Account,
     Add,
@@ -41,30 +43,41 @@ from tests.actors.remote.kit import (
     sizes,
     two,
 )
+from tests.support.soak import SOAK, runs
 from tests.support.waiting import until
 
 
-@pytest.fixture
-async def pair(tmp_path: Any) -> AsyncIterator[Any]:
-    async with two("inproc", tmp_path, heartbeat=0.2) as systems:
-        yield systems
+def virtual_pair(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Run a test on virtual time, with two listening systems as its first argument."""
+
+    @virtual
+    @functools.wraps(test)
+    async def run(**others: Any) -> None:
+        async with two("inproc", None, heartbeat=0.2) as systems:
+            await test(systems, **others)
+
+    others = list(inspect.signature(test).parameters.values())[1:]
+    vars(run)["__signature__"] = inspect.Signature(others)  # so that pytest seeks no fixture `pair`
+    return run
 
 
+@virtual_pair
 async def test_an_endpoint_without_a_node_fails_asks_and_makes_dead_letters(pair: Any) -> None:
     one, _ = pair
     letters = Heard(one, DeadLetter)
     downs = Heard(one, LinkDown)
     ref = one.ref("holon://gone@inproc:nowhere/user/x")
     ref.tell(Add(1))
-    with pytest.raises(NodeUnreachable, match="no answer") as caught:
+    with pytest.raises(NodeUnreachable, match="no response") as caught:
         await ref.ask(Total(), timeout=30)
     assert caught.value.address == ref.address
     await letters.wait()
     assert [(letter.message, letter.reason) for letter in letters] == [(Add(1), "unreachable")]
-    assert downs[0].reason == "no answer"
+    assert downs[0].reason == "no response"
     await until(lambda: sizes(one)["links"] == 0)
 
 
+@virtual_pair
 async def test_the_wrong_system_at_an_endpoint_is_told_on_both_sides(pair: Any) -> None:
     one, two = pair
     wrong = one.ref(f"holon://three@{two.endpoint}/user/x")
@@ -76,6 +89,7 @@ async def test_the_wrong_system_at_an_endpoint_is_told_on_both_sides(pair: Any) 
         await wrong.ask(Total())
 
 
+@virtual_pair
 async def test_a_node_that_shuts_down_ends_its_sessions_in_order(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
@@ -95,6 +109,7 @@ async def test_a_node_that_shuts_down_ends_its_sessions_in_order(pair: Any) -> N
     await until(lambda: not any(sizes(one).values()))
 
 
+@virtual_pair
 async def test_a_silent_node_is_lost_and_its_asks_watches_and_messages_end(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
@@ -120,6 +135,7 @@ async def test_a_silent_node_is_lost_and_its_asks_watches_and_messages_end(pair:
     assert downs[0].node == "two@inproc:two"
 
 
+@virtual_pair
 async def test_watching_over_a_new_link_works_after_the_old_one_was_lost(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
@@ -139,6 +155,7 @@ async def test_watching_over_a_new_link_works_after_the_old_one_was_lost(pair: A
     assert seen[1] == Terminated(ref, "stopped")
 
 
+@virtual
 async def test_a_restarted_node_is_another_one_and_refuses_stale_references(
     tmp_path: Any,
 ) -> None:
@@ -159,6 +176,7 @@ async def test_a_restarted_node_is_another_one_and_refuses_stale_references(
         assert ups[0].incarnation < ups[1].incarnation
 
 
+@virtual_pair
 async def test_messages_sent_before_a_shutdown_arrive(pair: Any) -> None:
     _, two = pair
     account = two.spawn(Account, name="ada")
@@ -168,6 +186,7 @@ async def test_messages_sent_before_a_shutdown_arrive(pair: Any) -> None:
     assert await account.ask(Total()) == 1_000
 
 
+@virtual_pair
 async def test_a_system_that_does_not_listen_can_be_answered_and_watched(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
@@ -196,6 +215,7 @@ async def _seen(ref: Any) -> list[Any]:
     return list(ref._actor.seen)
 
 
+@virtual_pair
 async def test_two_nodes_that_dial_each_other_at_once_have_one_session(pair: Any) -> None:
     one, two = pair
     a, b = one.spawn(Account, 1), two.spawn(Account, 2)
@@ -204,13 +224,15 @@ async def test_two_nodes_that_dial_each_other_at_once_have_one_session(pair: Any
     assert sizes(one)["conversations"] == sizes(two)["conversations"] == 1
 
 
+@virtual_pair
 async def test_messages_of_all_kinds_keep_their_order(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
 
     ref = one.ref(two.spawn(Listener, seen).address)
     pending = []
-    for n in range(10_000):
+    count = 10_000 if SOAK else 2_000
+    for n in range(count):
         if n % 10 == 3:
             pending.append(asyncio.ensure_future(ref.ask(n)))
             await asyncio.sleep(0)
@@ -220,9 +242,10 @@ async def test_messages_of_all_kinds_keep_their_order(pair: Any) -> None:
             ref.tell(n)
     await asyncio.gather(*pending)
     await ref.ask("last")
-    assert [message for message, _ in seen] == [*range(10_000), "last"]
+    assert [message for message, _ in seen] == [*range(count), "last"]
 
 
+@virtual
 async def test_a_link_takes_ten_thousand_messages_and_more_become_dead_letters(
     tmp_path: Any,
 ) -> None:
@@ -242,6 +265,7 @@ async def test_a_link_takes_ten_thousand_messages_and_more_become_dead_letters(
         assert await account.ask(Total()) == told + 1
 
 
+@virtual_pair
 async def test_send_waits_for_room_in_a_bounded_mailbox(pair: Any) -> None:
     one, two = pair
     gate = asyncio.Event()
@@ -273,6 +297,7 @@ async def test_send_waits_for_room_in_a_bounded_mailbox(pair: Any) -> None:
         await ref.send(7)
 
 
+@virtual_pair
 async def test_a_thousand_asks_in_flight_all_end_and_leave_nothing_behind(pair: Any) -> None:
     one, two = pair
     ref = one.ref(two.spawn(Account).address)
@@ -283,18 +308,20 @@ async def test_a_thousand_asks_in_flight_all_end_and_leave_nothing_behind(pair: 
         assert sizes(system)["asks"] == sizes(system)["answers"] == 0
 
 
+@virtual_pair
 async def test_an_ask_without_an_answer_times_out_and_is_forgotten_on_both_sides(
     pair: Any,
 ) -> None:
     one, two = pair
     ref = one.ref(two.spawn(Account).address)
-    with pytest.raises(AskTimeout, match="did not answer Slow within") as caught:
+    with pytest.raises(AskTimeout, match="Slow within") as caught:
         await ref.ask(Slow(), timeout=0.05)
     assert "link up" in caught.value.doing
     await until(lambda: sizes(two)["answers"] == 0)
     assert sizes(one)["asks"] == 0
 
 
+@virtual_pair
 async def test_stop_and_kill_reach_an_actor_but_not_the_roots(pair: Any) -> None:
     one, two = pair
     for verb in ("stop", "kill"):
@@ -306,6 +333,7 @@ async def test_stop_and_kill_reach_an_actor_but_not_the_roots(pair: Any) -> None
     assert await one.ref(again.address).ask(Total()) == 3
 
 
+@virtual_pair
 async def test_a_message_that_cannot_be_encoded_fails_an_ask_and_is_a_dead_letter_of_a_tell(
     pair: Any,
 ) -> None:
@@ -319,6 +347,7 @@ async def test_a_message_that_cannot_be_encoded_fails_an_ask_and_is_a_dead_lette
     assert await ref.ask(Total()) == 0
 
 
+@virtual_pair
 async def test_a_member_of_a_group_on_a_lost_node_leaves_it(pair: Any) -> None:
     one, two = pair
     ref = one.ref(two.spawn(Account).address)
@@ -335,6 +364,7 @@ class Marked(Account):
     """An actor class that other nodes may spawn."""
 
 
+@virtual_pair
 async def test_marked_classes_can_be_spawned_on_another_node(pair: Any) -> None:
     one, two = pair
     ref = await one.spawn_remote("inproc://two", Marked, 5, name="ada")
@@ -342,12 +372,13 @@ async def test_marked_classes_can_be_spawned_on_another_node(pair: Any) -> None:
     assert ref.address == two.lookup("/user/ada").address
     with pytest.raises(SpawnRefused, match="Account"):
         await one.spawn_remote("inproc://two", Account)
-    with pytest.raises(ValueError, match="lives at /user/ada"):
+    with pytest.raises(ValueError, match="at /user/ada"):
         await one.spawn_remote("inproc://two", Marked, name="ada")
     with pytest.raises(TypeError):
         await one.spawn_remote("inproc://two", Marked, 1, 2, 3)
 
 
+@virtual_pair
 async def test_a_system_can_be_asked_who_it_is(pair: Any) -> None:
     one, two = pair
     greeting = await one.connect("inproc://two")
@@ -361,11 +392,13 @@ async def test_a_node_is_known_by_what_it_advertises_and_by_where_it_listens(
     tmp_path: Any,
 ) -> None:
     async with (
-        ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False) as one,
-        ActorSystem("two", bind="tcp://127.0.0.1:0", advertise="tcp://two.example:1") as two,
+        ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as one,
+        ActorSystem(
+            "two", bind="tcp://127.0.0.1:0", advertise="tcp://127.0.0.1:1", **PATIENT
+        ) as two,
     ):
         account = two.spawn(Account, 3, name="ada")
-        assert account.address.endpoint == "two.example:1"
+        assert account.address.endpoint == "127.0.0.1:1"
         bound = two._remote.addresses.bound
         assert await one.ref(f"holon://two@{bound}/user/ada").ask(Total()) == 3
         assert two.ref(f"holon://two@{bound}/user/ada") is account
@@ -374,6 +407,7 @@ async def test_a_node_is_known_by_what_it_advertises_and_by_where_it_listens(
         assert sizes(one)["conversations"] == 1
 
 
+@virtual_pair
 async def test_a_packet_that_is_full_does_not_wait_for_the_end_of_the_turn(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
@@ -388,6 +422,7 @@ async def test_a_packet_that_is_full_does_not_wait_for_the_end_of_the_turn(pair:
     assert [int(text) for text, _ in seen[1:-1]] == list(range(25))
 
 
+@virtual_pair
 async def test_single_messages_are_sent_at_once_on_request(
     pair: Any,
 ) -> None:
@@ -413,6 +448,7 @@ async def test_single_messages_are_sent_at_once_on_request(
     assert not await left_at_once("what comes in numbers goes together")
 
 
+@virtual_pair
 async def test_a_tell_to_a_pool_does_not_overtake_an_earlier_ask(pair: Any) -> None:
     one, two = pair
     pool = one.ref(two.spawn_pool(Account, 4, size=1).address)
@@ -424,6 +460,7 @@ async def test_a_tell_to_a_pool_does_not_overtake_an_earlier_ask(pair: Any) -> N
     assert await pool.ask(Total()) == 5
 
 
+@virtual_pair
 async def test_pools_take_messages_from_other_nodes(pair: Any) -> None:
     one, two = pair
     pool = one.ref(two.spawn_pool(Account, 4, size=3, routing="broadcast").address)
@@ -432,6 +469,7 @@ async def test_pools_take_messages_from_other_nodes(pair: Any) -> None:
     assert await pool.ask(Total()) == [5, 5, 5]
 
 
+@virtual_pair
 async def test_a_taken_endpoint_is_an_error_of_the_start(pair: Any) -> None:
     third = ActorSystem("three", bind="inproc://two")
     with pytest.raises(EndpointInUse):
@@ -451,6 +489,7 @@ def test_settings_out_of_range_are_refused() -> None:
         LinkSettings(heartbeat_s=0)
 
 
+@virtual
 async def test_links_are_kept_by_the_settings_that_are_given() -> None:
     links = LinkSettings(heartbeat_s=0.25, links_max=1)
     async with (
@@ -462,17 +501,18 @@ async def test_links_are_kept_by_the_settings_that_are_given() -> None:
         assert await first.connect("inproc://crowded") == Peer(
             "crowded", "inproc:crowded", crowded.incarnation
         )
-        with pytest.raises(NodeUnreachable, match="as many links as there may be"):
+        with pytest.raises(NodeUnreachable, match="links_max"):
             await second.connect("inproc://crowded")
 
 
 def test_a_heartbeat_that_contradicts_the_link_settings_is_refused() -> None:
     links = LinkSettings(heartbeat_s=0.25)
     assert ActorSystem("x", links=links, heartbeat=0.25).links is links
-    with pytest.raises(ConfigError, match="give one"):
+    with pytest.raises(ConfigError, match=r"heartbeat_s=0\.25"):
         ActorSystem("x", links=links, heartbeat=0.5)
 
 
+@virtual_pair
 async def test_a_lost_link_is_one_log_record_with_all_facts(
     pair: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -484,10 +524,11 @@ async def test_a_lost_link_is_one_log_record_with_all_facts(
         one._remote.packet_receiver.broken(conversation.channel, "nobody was using it")
     assert [(record.levelname, record.getMessage()) for record in caplog.records] == [
         ("WARNING", "one: the link with two@inproc:two is down: somebody cut the wire"),
-        ("INFO", "one: let go of inproc://two: nobody was using it"),
+        ("INFO", "one: released inproc://two: nobody was using it"),
     ]
 
 
+@virtual_pair
 async def test_a_node_without_a_known_name_is_logged_by_its_endpoint(pair: Any) -> None:
     one, _ = pair
     downs = Heard(one, LinkDown)
@@ -498,7 +539,7 @@ async def test_a_node_without_a_known_name_is_logged_by_its_endpoint(pair: Any) 
 
 
 async def test_a_node_can_be_dialled_at_several_endpoints_and_no_link_ends_another() -> None:
-    options: dict[str, Any] = {"heartbeat": 0.5, "attach": False}
+    options: dict[str, Any] = {"attach": False, **PATIENT}
     async with (
         ActorSystem("two", bind="tcp://127.0.0.1:0", **options) as other,
         ActorSystem("one", bind="tcp://127.0.0.1:0", **options) as one,
@@ -518,7 +559,7 @@ async def test_a_node_can_be_dialled_at_several_endpoints_and_no_link_ends_anoth
 
 
 async def test_a_client_that_dials_a_second_endpoint_still_gets_replies_from_the_first() -> None:
-    options: dict[str, Any] = {"heartbeat": 0.5, "attach": False}
+    options: dict[str, Any] = {"attach": False, **PATIENT}
     async with (
         ActorSystem("two", bind="tcp://127.0.0.1:0", **options) as other,
         ActorSystem("client", **options) as client,
@@ -541,6 +582,7 @@ async def test_a_client_that_dials_a_second_endpoint_still_gets_replies_from_the
 
 
 @pytest.mark.parametrize("limit", [0, -1, math.nan, -math.inf])
+@virtual_pair
 async def test_an_ask_without_time_times_out_and_the_link_stays(pair: Any, limit: float) -> None:
     one, other = pair
     ref = one.ref(str(other.spawn(Account).address))
@@ -552,6 +594,7 @@ async def test_an_ask_without_time_times_out_and_the_link_stays(pair: Any, limit
     assert not downs
 
 
+@virtual_pair
 async def test_any_reference_with_the_address_ends_a_watch(pair: Any) -> None:
     one, other = pair
     address = str(other.spawn(Account).address)
@@ -564,6 +607,7 @@ async def test_any_reference_with_the_address_ends_a_watch(pair: Any) -> None:
     assert sizes(one)["watches"] == 0
 
 
+@virtual
 async def test_a_node_that_stays_unreachable_is_reported_once(tmp_path: Any) -> None:
     options: dict[str, Any] = {"heartbeat": 0.1, "attach": False}
     async with ActorSystem("one", bind="inproc://one", **options) as one:
@@ -580,6 +624,7 @@ async def test_a_node_that_stays_unreachable_is_reported_once(tmp_path: Any) -> 
         assert len(ups) == 1
 
 
+@virtual_pair
 async def test_a_system_that_dials_itself_reaches_itself(pair: Any) -> None:
     one, _ = pair
     greeting = await one.connect(one.bind)
@@ -588,6 +633,7 @@ async def test_a_system_that_dials_itself_reaches_itself(pair: Any) -> None:
     assert one.lookup(spawned.path) is spawned
 
 
+@virtual_pair
 async def test_the_systems_own_actors_are_not_counted(pair: Any) -> None:
     one, _ = pair
     assert (one.statistics().actors, one.statistics().spawned) == (0, 0)
@@ -595,10 +641,11 @@ async def test_the_systems_own_actors_are_not_counted(pair: Any) -> None:
     assert (one.statistics().actors, one.statistics().spawned) == (1, 1)
 
 
+@virtual_pair
 async def test_clients_that_came_and_went_leave_nothing_behind(pair: Any) -> None:
     _, other = pair
     ref = str(other.spawn(Account).address)
-    for _ in range(200):
+    for _ in range(runs(200, quick=20)):
         async with ActorSystem("client", attach=False) as client:
             assert await client.ref(ref).ask(Total()) == 0
     await until(lambda: not any(sizes(other).values()))

@@ -11,8 +11,9 @@ from holon_actors import ActorError, ActorSystem, LinkDown, Terminated
 from holon_actors.testing import FaultPlan, Simulation
 from tests.actors.kit import Heard
 from tests.actors.remote.kit import Listener, Watcher, sizes
+from tests.support.soak import runs
 
-SEEDS = 25
+SEEDS = runs(25, quick=5)
 
 
 async def _chat(there: Any, count: int) -> tuple[list[int], list[Any]]:

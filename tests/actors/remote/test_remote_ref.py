@@ -28,6 +28,7 @@ from tests.actors.remote.kit import (
     Listener,
     Total,
     Watcher,
+    lose_patience,
     sizes,
     two,
 )
@@ -51,7 +52,7 @@ async def test_tells_arrive_in_order_and_an_ask_behind_them_sees_them(pair: Any)
     account = far(one, two.spawn(Account, 10, name="ada"))
     for _ in range(5):
         account.tell(Add(1))
-    assert await account.ask(Total(), timeout=5) == 15
+    assert await account.ask(Total(), timeout=30) == 15
 
 
 async def test_a_handlers_error_keeps_its_type(pair: Any) -> None:
@@ -72,7 +73,7 @@ async def test_an_ask_that_means_nothing_to_an_actor_elsewhere_ends_with_an_erro
     one, two = pair
     there = two.spawn(Actor)
     with pytest.raises(MessageUnhandled) as caught:
-        await far(one, there).ask(Total(), timeout=5)
+        await far(one, there).ask(Total(), timeout=30)
     assert (caught.value.address, caught.value.message_type) == (there.address, "Total")
 
 
@@ -147,7 +148,7 @@ async def test_a_ref_can_be_used_from_other_threads(pair: Any) -> None:
 
     def elsewhere() -> Any:
         account.tell(Add(2))
-        return asyncio.run(account.ask(Total(), timeout=10))
+        return asyncio.run(account.ask(Total(), timeout=30))
 
     assert await asyncio.to_thread(elsewhere) == 3
 
@@ -156,7 +157,7 @@ async def test_an_actor_there_drains_and_is_waited_for(pair: Any) -> None:
     one, two = pair
     seen: list[Any] = []
     ref = far(one, two.spawn(Listener, seen))
-    waiting = asyncio.ensure_future(ref.wait_stopped(10))
+    waiting = asyncio.ensure_future(ref.wait_stopped(30))
     with pytest.raises(TimeoutError):
         await ref.wait_stopped(0.01)
     for n in range(100):
@@ -165,7 +166,7 @@ async def test_an_actor_there_drains_and_is_waited_for(pair: Any) -> None:
     ref.tell(Add(100))
     assert await waiting == "stopped"
     assert [message.amount for message, _ in seen] == list(range(100))
-    assert await ref.wait_stopped(10) == "stopped"
+    assert await ref.wait_stopped(30) == "stopped"
 
 
 async def test_a_thread_asks_an_actor_there_in_order_with_its_tells(pair: Any) -> None:
@@ -177,7 +178,7 @@ async def test_a_thread_asks_an_actor_there_in_order_with_its_tells(pair: Any) -
         for _ in range(20):
             account.tell(Add(1))
             totals.append(account.ask_future(Total()))
-        return [total.result(10) for total in totals]
+        return [total.result(30) for total in totals]
 
     assert await asyncio.to_thread(use) == list(range(1, 21))
     assert account.ask_future(Total()).cancel()
@@ -187,7 +188,8 @@ async def test_a_thread_asks_an_actor_there_in_order_with_its_tells(pair: Any) -
 async def test_a_waiter_is_told_that_the_node_is_lost(pair: Any) -> None:
     one, two = pair
     ref = far(one, two.spawn(Account))
-    waiting = asyncio.ensure_future(ref.wait_stopped(10))
+    waiting = asyncio.ensure_future(ref.wait_stopped(30))
     await ref.ask(Total())
     two._remote.abandon()
+    lose_patience(one)
     assert await waiting == "node-lost"

@@ -14,6 +14,7 @@ from holon_actors import Actor, AskTimeout
 from holon_actors.actors.remote._reply_future import ReplyFuture, deliver
 from holon_actors.testing import Simulation
 from tests.actors.remote.kit import sizes
+from tests.support.soak import runs
 from tests.support.virtual_time import VirtualTimeLoop
 
 AT_ONCE = 64
@@ -196,7 +197,7 @@ class Asker(Actor):
         self.seen.append("answered")
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", range(runs(30, quick=10)))
 def test_in_a_simulation_a_crash_may_come_between_two_answers(seed: int) -> None:
     async def scenario(sim: Simulation) -> list[str]:
         near, far = sim.node("near"), sim.node("far")
@@ -357,7 +358,7 @@ class Patient(Actor):
             raise
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(runs(20, quick=5)))
 def test_an_ask_has_one_end_whatever_races_with_its_answer(seed: int) -> None:
     """With timeouts of about one round trip, and with kills."""
 

@@ -38,6 +38,7 @@ from holon_actors import (
 from holon_actors.actors.remote.tell_run import CLOSED
 from tests.actors.kit import Echo, Heard
 from tests.actors.remote.kit import two
+from tests.support.soak import runs
 from tests.support.waiting import until
 
 LARGE = bytes(CONTENT_MAX + 1)
@@ -175,7 +176,7 @@ class Stage:
         await home.ref(self.fence.address).ask("read")
         await until(lambda: self._is_quiet(there))
         there.stop()  # what is stashed becomes dead letters
-        await there.wait_stopped(20.0)  # by then all events have been published
+        await there.wait_stopped(30)  # by then all events have been published
         letters = _by_worker([(each.recipient, _letter(each)) for each in self.letters])
         events = _by_worker([(each.ref, _event(each)) for each in self.events])
         return Outcome(seen.steps, letters, events)
@@ -247,7 +248,7 @@ async def check(stage: Stage, steps: list[tuple[str, bool]], make: Any, end: str
 
 
 @pytest.mark.parametrize("mailbox", MAILBOXES)
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(runs(6, quick=1)))
 async def test_an_actor_that_does_anything_in_the_middle(
     stage: Stage, mailbox: str, seed: int
 ) -> None:
@@ -263,7 +264,7 @@ PLAIN = ["note", "stash", "unstash", "become", "unbecome", "fail"]
 
 
 @pytest.mark.parametrize("routing", ["round-robin", "least-loaded", "consistent-hash", "broadcast"])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(runs(3, quick=1)))
 async def test_a_pool_routes_each_message(stage: Stage, routing: Any, seed: int) -> None:
     rng = random.Random(f"{routing} {seed}")
     key = (lambda step: step.number % 5) if routing == "consistent-hash" else None
@@ -287,7 +288,7 @@ async def test_a_random_pool_keeps_the_order_at_each_worker(stage: Stage) -> Non
 
 
 @pytest.mark.parametrize("mailbox", ["unbounded", "priority"])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(runs(3, quick=1)))
 async def test_an_actor_on_a_thread(stage: Stage, mailbox: str, seed: int) -> None:
     rng = random.Random(f"thread {mailbox} {seed}")
     options: Any = {"mailbox": MAILBOXES[mailbox], "supervision": SUPERVISION}
@@ -322,10 +323,10 @@ class Tally(Actor):
 async def test_an_actor_in_a_process(stage: Stage, failing: int) -> None:
     there = stage.other.spawn(Tally, dispatcher="process", supervision=SUPERVISION)
     ref = stage.one.ref(there.address)
-    await ref.ask(Numbers(), timeout=20)
+    await ref.ask(Numbers(), timeout=30)
     for number in range(20):
         ref.tell(Step("fail" if number == failing else "note", number))
     assert ref.run is not CLOSED
-    assert await ref.ask(Numbers(), timeout=20) == list(range(failing + 1, 20))
+    assert await ref.ask(Numbers(), timeout=30) == list(range(failing + 1, 20))
     assert [event.restarts for event in stage.events] == [1]
     assert not stage.letters

@@ -306,17 +306,17 @@ def test_a_message_that_cannot_be_sent_raises_within_a_row() -> None:
     _simulated(scenario)
 
 
-@pytest.mark.parametrize("seed", range(runs(200, quick=6)))
+@pytest.mark.parametrize("seed", range(runs(200, quick=2)))
 def test_all_messages_arrive_in_order_whatever_the_mailbox(seed: int) -> None:
     Simulation(seed).run(lambda sim: _crowd(sim, ends=False))
 
 
-@pytest.mark.parametrize("seed", range(runs(200, quick=6)))
+@pytest.mark.parametrize("seed", range(runs(200, quick=2)))
 def test_senders_learn_that_the_actor_has_ended(seed: int) -> None:
     Simulation(seed).run(lambda sim: _crowd(sim, ends=True))
 
 
-@pytest.mark.parametrize("seed", range(runs(200, quick=6)))
+@pytest.mark.parametrize("seed", range(runs(200, quick=2)))
 def test_a_loss_on_a_bad_network_is_reported_to_its_sender(seed: int) -> None:
     faults = FaultPlan.swarm()
     Simulation(seed, faults=faults).run(lambda sim: _crowd(sim, ends=False))

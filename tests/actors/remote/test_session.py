@@ -10,6 +10,7 @@ from holon_actors.actors.remote import packets
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.session import Phase
 from tests.actors.remote.pipe import SETTINGS, Pipe
+from tests.support.soak import runs
 
 
 def opened(seed: int = 1, **network: float) -> Pipe:
@@ -87,7 +88,7 @@ def test_ten_thousand_packets_over_a_bad_network_come_through_quickly() -> None:
     assert pipe.a.session.idle
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(runs(20, quick=5)))
 def test_a_packet_has_arrived_only_with_all_before_it(seed: int) -> None:
     pipe = opened(seed, loss=0.1, twice=0.1)
     window = pipe.a.session.send_window
@@ -149,7 +150,7 @@ def test_no_answer_ends_the_attempt() -> None:
     pipe.a.pump()
     pipe.run(SETTINGS.opening_s + 0.01)
     assert pipe.a.session.phase is Phase.OVER
-    assert pipe.a.session.reason == "no answer"
+    assert pipe.a.session.reason == "no response"
     assert [p.contents for p in pipe.a.session.unacknowledged()] == [[b"lost"]]
 
 

@@ -12,6 +12,7 @@ import pytest
 from holon_actors import ActorSystem, Bounded, DeadLetter, Priority, message
 from tests.actors.kit import Heard
 from tests.actors.remote.kit import Listener, sizes, two
+from tests.support.soak import runs
 from tests.support.waiting import until
 
 
@@ -71,7 +72,7 @@ def kinds(rng: random.Random, number: int) -> Any:
     )
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(runs(8, quick=1)))
 async def test_all_kinds_from_all_senders_keep_their_order(pair: Any, seed: int) -> None:
     one, other = pair
     rng = random.Random(seed)

@@ -104,7 +104,7 @@ def test_an_actor_without_receive_message_sends_all_messages_back(simple: ActorS
 
 def test_watching_file_descriptors_is_refused(simple: ActorSystem) -> None:
     poison = simple.ask(simple.createActor(Watching), [0])
-    assert "use an actor of Holon" in poison.details
+    assert "use a Holon actor" in poison.details
 
 
 def test_each_required_capability_has_to_suit() -> None:

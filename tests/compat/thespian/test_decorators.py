@@ -80,7 +80,7 @@ def test_work_that_ends_the_processes_of_two_members_is_not_given_to_a_third() -
     try:
         poison = system.ask(system.createActor(Smith), "die", 50)
         assert poison == PoisonMessage("die")
-        assert "2 members of the troupe have ended" in poison.details
+        assert "2 members of the troupe" in poison.details
     finally:
         system.shutdown()
 

@@ -143,7 +143,7 @@ def test_systems_of_a_program_are_one_until_the_shutdown() -> None:
     second.shutdown()
     second.shutdown()
     for use in (second.listen, lambda: first.createActor(Echo), lambda: first.tell(echo, 1)):
-        with pytest.raises(SystemNotRunning, match="make another ActorSystem"):
+        with pytest.raises(SystemNotRunning, match="new ActorSystem"):
             use()
 
 

@@ -10,9 +10,11 @@ import pytest
 from holon_transports.codec import Limits, dumps, loads
 from holon_transports.codec._marks import Code
 from holon_transports.errors import CodecError
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
+
+from tests.support.soak import runs
 
 dtypes = (
     hnp.boolean_dtypes()
@@ -26,6 +28,7 @@ dtypes = (
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(hnp.arrays(dtypes, hnp.array_shapes(min_dims=0, min_side=0, max_dims=4)), st.data())
 def test_an_array_comes_back_as_it_was(array: Any, data: st.DataObject) -> None:
     if array.ndim > 1 and data.draw(st.booleans()):
@@ -45,6 +48,7 @@ def test_the_layout_is_kept(order: Any) -> None:
     assert back.flags.f_contiguous == (order == "F")
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(hnp.arrays(dtypes.filter(lambda dtype: dtype.kind not in "SU"), 1))
 def test_a_scalar_comes_back_as_it_was(array: Any) -> None:
     scalar = array[0]

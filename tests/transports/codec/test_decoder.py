@@ -14,8 +14,10 @@ import pytest
 from holon_transports.codec import Decoder, Encoder, Limits, register_message
 from holon_transports.codec._marks import Code
 from holon_transports.errors import CodecError
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
+
+from tests.support.soak import runs
 
 
 @register_message
@@ -111,6 +113,7 @@ packed = st.recursive(
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(packed, st.lists(packed, max_size=3))
 def test_well_formed_nonsense_raises_nothing_else(payload: Any, definition: list[Any]) -> None:
     items = [
@@ -218,7 +221,7 @@ def test_numpy_is_not_loaded_for_a_peer(monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.delitem(sys.modules, "numpy")
     for frame in frames:
         [error] = decoded(frame)
-        assert "numpy is not loaded" in error.reason
+        assert "numpy is not imported" in error.reason
     assert "numpy" not in sys.modules
 
 

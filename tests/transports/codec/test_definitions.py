@@ -148,7 +148,7 @@ def sent_as(name: str, known_as: str) -> str:
 
 def test_a_class_of_the_program_that_was_started_is_recognised_under_its_real_name():
     said = sent_as("chatroom.Hail", known_as="__main__.Hail")
-    assert "__main__.Hail is another" in said
+    assert "__main__.Hail is a different class" in said
     assert "put the class in a module that both sides import" in said
 
 
@@ -161,4 +161,4 @@ def test_a_class_of_the_other_sides_program_is_to_be_put_in_a_module():
 def test_a_class_that_is_known_nowhere_is_to_be_imported():
     said = sent_as("chatroom.Bail", known_as="chatroom.Hail")
     assert said.endswith("import its module, or register_message it")
-    assert "add this one to its aliases=" in said
+    assert "aliases=" in said

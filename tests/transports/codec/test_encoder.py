@@ -9,8 +9,10 @@ import numpy as np
 import pytest
 from holon_transports.codec import Decoder, Encoder, Limits, register_message
 from holon_transports.errors import CodecError
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
+
+from tests.support.soak import runs
 
 
 @register_message
@@ -131,7 +133,7 @@ def test_references_travel_as_text() -> None:
         Ref("/a"),
         Outer([Ref("/b")]),
     ]
-    with pytest.raises(CodecError, match="none is known"):
+    with pytest.raises(CodecError, match="cannot be resolved"):
         through(encoder, Decoder(), Ref("/a"))
 
 
@@ -149,7 +151,7 @@ def test_a_failure_names_message_and_field() -> None:
         Encoder().pack((), Outer(Deposit(1, object())))
     assert caught.value.message == f"{__name__}.Deposit"
     assert caught.value.field == "note"
-    assert "object cannot travel" in caught.value.reason
+    assert "object cannot be serialized" in caught.value.reason
 
 
 def test_a_failure_leaves_no_buffers_behind() -> None:
@@ -175,6 +177,7 @@ messages = st.recursive(
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.lists(messages, max_size=8))
 def test_a_session_survives_any_order_of_failures(values: list[Any]) -> None:
     encoder, decoder = Encoder(buffer_min=40), Decoder()

@@ -13,8 +13,10 @@ from holon_transports.codec._plain import builder_of, one_by_one
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.run import FIELDS_MAX
 from holon_transports.errors import CodecError
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
+
+from tests.support.soak import runs
 
 
 @register_message
@@ -210,6 +212,7 @@ packed = st.recursive(
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.sampled_from([Point, Nothing, Checked, NoSlots]), packed, st.lists(packed, max_size=6))
 def test_whatever_comes_raises_nothing_else(cls: type, class_id: Any, fields: list[Any]) -> None:
     decoder = decoder_of(cls)

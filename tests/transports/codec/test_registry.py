@@ -152,7 +152,7 @@ def test_a_class_that_a_hint_names_does_not_take_an_alias() -> None:
 
 @pytest.mark.parametrize("aliases", ["shop.Order", [""], [1]])
 def test_aliases_are_several_names(aliases: Any) -> None:
-    with pytest.raises(ConfigError, match="it takes"):
+    with pytest.raises(ConfigError, match="must be"):
         Registry().add(Pile, "pile", aliases)
 
 

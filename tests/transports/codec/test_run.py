@@ -10,8 +10,10 @@ import pytest
 from holon_transports.codec import Decoder, Encoder, MessageRun, register_message
 from holon_transports.codec.run import CONTENT_MAX, FIELDS_MAX
 from holon_transports.errors import CodecError
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
+
+from tests.support.soak import runs
 
 
 @register_message
@@ -100,6 +102,7 @@ samples = st.builds(
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(st.lists(samples, min_size=1, max_size=FIELDS_MAX // 5))
 def test_what_comes_is_what_was_put_in_the_same_order(sent: list[Sample]) -> None:
     came, errors = through(*sent)

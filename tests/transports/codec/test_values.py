@@ -21,9 +21,11 @@ from typing import Any, NamedTuple
 import pytest
 from holon_transports.codec import Limits, dumps, has_classes, loads, register_message
 from holon_transports.errors import CodecError
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
+
+from tests.support.soak import runs
 
 
 class Color(enum.Enum):
@@ -135,6 +137,7 @@ values = st.recursive(
 )
 
 
+@settings(max_examples=runs(100, quick=20))
 @given(values)
 def test_a_value_comes_back_equal_and_of_the_same_types(value: Any) -> None:
     assert same(loads(dumps(value)), value)
@@ -207,10 +210,10 @@ class Mine(dt.tzinfo):
         (OrderedDict(), "plain dict"),
         (Unknown(), "register_message"),
         (Stranger.ONE, "register_message"),
-        (lambda: None, "function cannot travel"),
-        (object, "type cannot travel"),
-        (1j, "complex cannot travel"),
-        (ValueError("x"), "ValueError cannot travel"),
+        (lambda: None, "function cannot be serialized"),
+        (object, "type cannot be serialized"),
+        (1j, "complex cannot be serialized"),
+        (ValueError("x"), "ValueError cannot be serialized"),
         ("\ud800", "surrogates"),
         (memoryview(bytearray(8)).cast("d"), "cast"),
         (dt.datetime(2026, 1, 1, tzinfo=Mine()), "time zone"),

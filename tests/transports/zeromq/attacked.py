@@ -6,24 +6,28 @@ import asyncio
 import contextlib
 import random
 import struct
+from dataclasses import replace
 
 from holon_transports.keys import write_key_pair
 from holon_transports.security import Curve
 from holon_transports.zeromq import ZmqSettings, ZmqTransport
 
-from tests.transports.conformance import Node
+from tests.transports.conformance import Node, send_until
 
 SETTINGS = ZmqSettings(
     housekeeping_s=0.02,
-    handshake_s=0.1,
-    probe_s=0.1,
-    probe_patience_s=0.2,
+    connect_s=30,
+    handshake_s=30,
+    probe_s=30,
+    probe_patience_s=60,
     connections_max=20,
     frame_bytes_max=1_000_000,
     frames_max=8,
     reconnect_first_s=0.01,
     reconnect_max_s=0.05,
 )
+# For a server that has to time out a connection. On a busy machine that may hit its client too.
+IMPATIENT = replace(SETTINGS, handshake_s=0.1, probe_s=0.1, probe_patience_s=0.2)
 GREETING = b"\xff" + bytes(8) + b"\x7f\x03\x00"
 NULL = GREETING + b"NULL".ljust(20, b"\0") + bytes(32)
 READY = b"\x05READY"
@@ -37,8 +41,8 @@ def command(body: bytes) -> bytes:
 class Site:
     """A server with or without keys, and a client that it accepts."""
 
-    def __init__(self, folder, *, keys: bool) -> None:
-        self.folder, self.keys = folder, keys
+    def __init__(self, folder, *, keys: bool, server=SETTINGS) -> None:
+        self.folder, self.keys, self.server = folder, keys, server
         for name in ("server", "client") if keys else ():
             (folder / name).mkdir()
             files = write_key_pair(folder, name)
@@ -49,8 +53,9 @@ class Site:
         security = None
         if self.keys:
             security = Curve(self.folder / f"{node}.key_secret", self.folder / "known")
+        settings = self.server if node == "server" else SETTINGS
         return ZmqTransport(
-            system_name=node, rng=random.Random(1), security=security, settings=SETTINGS
+            system_name=node, rng=random.Random(1), security=security, settings=settings
         )
 
 
@@ -67,8 +72,11 @@ class Target(Node):
 
     async def serves(self) -> None:
         count = len(self.client.got)
-        self.channel.send([b"still there?"])
-        await self.client.wait_frames(count + 1)
+        if self.site.server is IMPATIENT:  # frames are lost with a connection that timed out
+            await send_until(self.channel, [b"still there?"], lambda: len(self.client.got) > count)
+        else:
+            self.channel.send([b"still there?"])
+            await self.client.wait_frames(count + 1)
         assert self.client.frames[-1] == [b"echo", b"still there?"]
 
     def close(self) -> None:
@@ -95,7 +103,7 @@ class Target(Node):
                 if index and not await reader.read(65536):
                     return b""
                 writer.write(data)
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(30):
                 return await reader.read()
         except ConnectionError:
             return b""

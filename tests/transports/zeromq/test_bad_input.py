@@ -16,6 +16,7 @@ from tests.support.waiting import until
 from tests.transports.conformance import Node
 from tests.transports.zeromq.attacked import (
     GREETING,
+    IMPATIENT,
     NULL,
     READY,
     SETTINGS,
@@ -28,6 +29,13 @@ from tests.transports.zeromq.attacked import (
 @pytest.fixture(params=[False, True], ids=["open", "keys"])
 async def target(tmp_path, request):
     node = Target(Site(tmp_path, keys=request.param))
+    yield node
+    node.close()
+
+
+@pytest.fixture(params=[False, True], ids=["open", "keys"])
+async def impatient(tmp_path, request):
+    node = Target(Site(tmp_path, keys=request.param, server=IMPATIENT))
     yield node
     node.close()
 
@@ -58,17 +66,17 @@ CORPUS = {
 
 
 @pytest.mark.parametrize("data", CORPUS.values(), ids=CORPUS.keys())
-async def test_a_connection_that_begins_wrongly_is_ended(target, data):
-    await target.throw(data)
-    await target.serves()
-    assert target.breaks == []
+async def test_a_connection_that_begins_wrongly_is_ended(impatient, data):
+    await impatient.throw(data)
+    await impatient.serves()
+    assert impatient.breaks == []
 
 
 async def test_a_connection_that_is_refused_is_one_line_in_the_log(target, caplog):
     for _ in range(10):
         await target.throw(CORPUS["an unknown mechanism"])
     await target.serves()
-    lines = [r.getMessage() for r in caplog.records if "refused a caller" in r.getMessage()]
+    lines = [r.getMessage() for r in caplog.records if "rejected a caller" in r.getMessage()]
     assert len(lines) == 1
     assert target.endpoint in lines[0]
 
@@ -85,19 +93,19 @@ async def test_a_frame_beyond_the_limit_ends_the_connection_and_takes_no_memory(
 async def test_a_caller_that_is_cut_off_for_its_frames_is_one_line_in_the_log(open_target, caplog):
     for _ in range(5):
         await open_target.throw(b"\x02" + struct.pack(">Q", 2**40) + bytes(1000), greeted=True)
-    await until(lambda: "was cut off" in caplog.text)
+    await until(lambda: "was disconnected" in caplog.text)
     await open_target.serves()
     lines = [r.getMessage() for r in caplog.records if r.levelname == "WARNING"]
     assert len(lines) == 1
     assert open_target.endpoint in lines[0]
-    assert "a frame beyond 1000000 bytes" in lines[0]
+    assert "1000000 bytes" in lines[0]
 
 
 async def test_a_known_peer_whose_connection_ends_is_named_for_who_looks(open_target, caplog):
     caplog.set_level("INFO", "holon_transports")
     await open_target.serves()
     open_target.client.transport.close()
-    await until(lambda: "ended: it left" in caplog.text)
+    await until(lambda: "it left" in caplog.text)
     assert open_target.got[0][0].name in caplog.text
     assert "WARNING" not in caplog.text
 
@@ -109,8 +117,8 @@ async def test_a_frame_as_large_as_allowed_arrives_with_keys_too(target):
     assert target.frames[0][1] == largest
 
 
-async def test_a_slow_loris_is_cut_off(target):
-    reader, writer = await target.connect()
+async def test_a_slow_loris_is_cut_off(impatient):
+    reader, writer = await impatient.connect()
     ended = asyncio.create_task(reader.read())
     for byte in GREETING + bytes(1000):
         if ended.done():
@@ -123,7 +131,7 @@ async def test_a_slow_loris_is_cut_off(target):
     with contextlib.suppress(ConnectionError):
         await ended
     writer.close()
-    await target.serves()
+    await impatient.serves()
 
 
 async def test_a_program_that_is_no_node_is_hung_up_on(open_target, caplog):
@@ -132,7 +140,7 @@ async def test_a_program_that_is_no_node_is_hung_up_on(open_target, caplog):
         monitor = stranger.get_monitor_socket(zmq.EVENT_DISCONNECTED)
         stranger.connect(open_target.endpoint)
         stranger.send_multipart([b"hello", b"I am from another program"])
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             while not await asyncio.to_thread(monitor.poll, 100):
                 pass
         stranger.disable_monitor()
@@ -140,7 +148,7 @@ async def test_a_program_that_is_no_node_is_hung_up_on(open_target, caplog):
     await open_target.serves()
     assert all(channel.name != "stranger" for channel, _ in open_target.got)
     assert [frames for frames in open_target.frames if b"hello" in frames] == []
-    assert "which is no node" in caplog.text
+    assert "not a Holon node" in caplog.text
 
 
 async def test_more_frames_than_allowed_end_the_conversation(open_target):
@@ -155,29 +163,29 @@ async def test_more_frames_than_allowed_end_the_conversation(open_target):
     other.transport.close()
 
 
-async def test_connections_beyond_the_limit_are_ended_and_the_others_served(target, caplog):
-    await target.serves()
-    connections = await asyncio.gather(*(target.connect() for _ in range(60)))
-    async with asyncio.timeout(10):
+async def test_connections_beyond_the_limit_are_ended_and_the_others_served(impatient, caplog):
+    await impatient.serves()
+    connections = await asyncio.gather(*(impatient.connect() for _ in range(60)))
+    async with asyncio.timeout(30):
         for reader, writer in connections:
             with contextlib.suppress(ConnectionError):
                 await reader.read()
             writer.close()
-    await target.serves()
+    await impatient.serves()
     assert len([r for r in caplog.records if "too many connections" in r.getMessage()]) == 1
-    target.channel.close()
-    target.channel = target.client.transport.dial(target.endpoint, peer="server")
-    await target.serves()
+    impatient.channel.close()
+    impatient.channel = impatient.client.transport.dial(impatient.endpoint, peer="server")
+    await impatient.serves()
 
 
-async def test_half_open_connections_are_dropped_by_themselves(target):
-    connections = [await target.connect() for _ in range(10)]
-    async with asyncio.timeout(10):
+async def test_half_open_connections_are_dropped_by_themselves(impatient):
+    connections = [await impatient.connect() for _ in range(10)]
+    async with asyncio.timeout(30):
         for reader, writer in connections:
             with contextlib.suppress(ConnectionError):
                 await reader.read()
             writer.close()
-    await target.serves()
+    await impatient.serves()
 
 
 @given(st.lists(st.binary(max_size=300), min_size=1, max_size=6), st.booleans())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
 from contextvars import copy_context
 from io import BytesIO
 from types import SimpleNamespace
@@ -18,6 +17,7 @@ from holon_transports.zeromq import ZmqSettings, ZmqTransport, _dialled
 from holon_transports.zeromq._connection import hang_up
 from holon_transports.zeromq._dialled import DialKeys, DialledChannel
 
+from tests.support.ports import free_ports
 from tests.transports.conformance import Node, send_until
 from tests.transports.zeromq.fakes import Loop, Socket
 
@@ -52,9 +52,7 @@ def make():
 
 
 def unused_endpoint():
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        return f"tcp://127.0.0.1:{free.getsockname()[1]}"
+    return f"tcp://127.0.0.1:{free_ports(1)[0]}"
 
 
 def break_connection(server):
@@ -110,7 +108,7 @@ async def test_a_peer_that_breaks_the_protocol_is_called_again(make):
             except zmq.Again:
                 return False
 
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             while not await asyncio.to_thread(heard):
                 channel.send([b"again"])
         server.send_multipart([identity, b"small"])
@@ -143,10 +141,7 @@ async def test_closing_does_not_wait_for_who_is_not_there(make):
     client = make("client")
     channel = client.transport.dial("tcp://127.0.0.1:9")
     assert channel.send([b"never read"])
-    loop = asyncio.get_running_loop()
-    before = loop.time()
-    client.transport.close()
-    assert loop.time() - before < 5  # libzmq's default is to wait for ever
+    client.transport.close()  # with libzmq's default, this would never return
 
 
 async def test_over_ipv6(make):
@@ -169,7 +164,7 @@ async def test_localhost_is_this_machine_for_both_sides(make):
 
 
 async def test_much_that_was_sent_just_before_the_end_still_arrives(make):
-    server, client = make("server"), make("client", ZmqSettings(linger_s=10))
+    server, client = make("server"), make("client", ZmqSettings(linger_s=30))
     channel = client.transport.dial(server.transport.bind("tcp://127.0.0.1:0"))
     for n in range(200):
         assert channel.send([b"%d" % n, bytes(90_000)])

@@ -73,13 +73,13 @@ def test_the_file_of_somebody_who_listens_is_not(tmp_path, backlog):
 
 async def test_a_file_that_is_no_socket_is_left_alone(node, tmp_path):
     (tmp_path / "s").write_text("precious")
-    with pytest.raises(InvalidEndpoint, match="no socket"):
+    with pytest.raises(InvalidEndpoint, match="not a socket"):
         node.transport.bind(f"ipc://{tmp_path}/s")
     assert (tmp_path / "s").read_text() == "precious"
 
 
 async def test_a_folder_that_is_not_there_is_named(node, tmp_path):
-    with pytest.raises(InvalidEndpoint, match="folder does not exist"):
+    with pytest.raises(InvalidEndpoint, match="does not exist"):
         node.transport.bind(f"ipc://{tmp_path}/nowhere/s")
 
 

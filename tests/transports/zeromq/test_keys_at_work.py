@@ -126,7 +126,7 @@ async def test_a_stranger_is_refused_and_both_sides_are_told_why(site, start, ca
     channel.send([b"let me in"])
     await at_stranger.wait_until(lambda: at_stranger.breaks)
     assert at_stranger.breaks[0][0] is channel
-    assert "our key is not authorised there" in at_stranger.breaks[0][1]
+    assert "not authorised" in at_stranger.breaks[0][1]
     assert at_server.got == []
     assert f"no file in {server.known} has its key" in caplog.text
     assert stranger.files.public_key in caplog.text
@@ -147,8 +147,8 @@ async def test_the_reason_is_told_and_logged_once_however_often_it_is_tried(site
     at_stranger.transport.dial(listen(at_server), peer="server")
     await at_server.wait_until(lambda: len(tries) > 5)
     assert len(at_stranger.breaks) == 1
-    assert len([r for r in caplog.records if "refused a connection" in r.getMessage()]) == 1
-    assert "was cut off" not in caplog.text  # only logged for ends without a known reason
+    assert len([r for r in caplog.records if "rejected a connection" in r.getMessage()]) == 1
+    assert "was disconnected" not in caplog.text  # only logged for ends without a known reason
 
 
 async def test_a_key_that_is_added_later_opens_the_door(site, start):
@@ -168,7 +168,7 @@ async def test_who_is_taken_out_of_the_folder_is_cut_off(pair):
     await send_until(channel, [b"before"], lambda: server.got)
     server_site.forgets(client_site)
     await server.wait_until(lambda: server.breaks)
-    assert server.breaks[0][1] == "the key of 'client' is not authorised any more"
+    assert server.breaks[0][1] == "the key of 'client' is no longer authorised"
     seen = len(server.got)
     await client.wait_until(lambda: client.breaks)
     for _ in range(10):
@@ -183,7 +183,7 @@ async def test_a_peer_that_is_not_believed_any_more_is_left(pair):
     await send_until(channel, [b"before"], lambda: server.got)
     client_site.forgets(server_site)
     await client.wait_until(lambda: client.breaks)
-    assert client.breaks == [(channel, "the key of 'server' is not authorised any more")]
+    assert client.breaks == [(channel, "the key of 'server' is no longer authorised")]
     channel._on_event(SocketEvent(zmq.EVENT_DISCONNECTED, 0))  # libzmq may report the end late
     assert channel._reconnect_timer is None
     client_site.knows(server_site)
@@ -199,9 +199,9 @@ async def test_a_peer_with_another_key_than_expected_is_not_believed(site, start
     channel = at_client.transport.dial(listen(at_impostor), peer="server")
     channel.send([b"my secrets"])
     await at_client.wait_until(lambda: at_client.breaks)
-    assert "another key" in at_client.breaks[0][1]
+    assert "different key" in at_client.breaks[0][1]
     assert at_impostor.got == []
-    await until(lambda: "do not fit" in caplog.text)
+    await until(lambda: "do not match" in caplog.text)
 
 
 @pytest.mark.parametrize("server_kind", [Site, Open])
@@ -216,9 +216,9 @@ async def test_a_side_with_keys_and_one_without_do_not_talk(site, start, caplog,
     # The side that notices first ends the connection, and the other sees only the end.
     why = "one side uses keys and the other does not"
     await at_client.wait_until(lambda: at_client.breaks)
-    assert at_client.breaks[0][1] == why or "ended the handshake" in at_client.breaks[0][1]
+    assert at_client.breaks[0][1] == why or "aborted the handshake" in at_client.breaks[0][1]
     assert at_server.got == []
-    await until(lambda: "refused a caller" in caplog.text)
+    await until(lambda: "rejected a caller" in caplog.text)
     await until(lambda: why in caplog.text + str(at_client.breaks))
 
 
@@ -300,7 +300,7 @@ async def test_nothing_is_readable_on_the_way(pair):
     assert b"launch" not in seen
     assert b"holon1" not in seen
     channel.close()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(30):
         await ended.wait()
     proxy.close()
 

@@ -44,7 +44,7 @@ async def test_who_says_nothing_for_long_is_forgotten_and_may_come_back(make):
     channel = client.transport.dial(server.transport.bind("tcp://127.0.0.1:0"))
     channel.send([b"first"])
     await server.wait_until(lambda: server.breaks)
-    assert server.breaks == [(server.got[0][0], "it has said nothing for long")]
+    assert server.breaks == [(server.got[0][0], "it has been idle for too long")]
     assert server.got[0][0].send([b"into the void"])
     await send_until(channel, [b"second"], lambda: len(server.by_channel) == 2)
     assert client.got == []
@@ -71,7 +71,7 @@ async def test_answers_to_who_has_gone_are_lost_without_a_word(make):
     channel.send([b"hello"])
     await server.wait_frames(1)
     client.transport.close()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(30):
         while server.transport._listeners[0]._connection_count._open:  # noqa: ASYNC110
             await asyncio.sleep(0)
     back = server.got[0][0]
@@ -202,7 +202,7 @@ async def test_another_user_cannot_step_into_a_conversation(tmp_path, raw_dealer
         dealer.send(f"I am {name}".encode())
         if name == "a":
             await server.wait_frames(1)
-    await until(lambda: "ended a connection" in caplog.text)
+    await until(lambda: "closed a connection" in caplog.text)
     assert server.frames == [[b"I am a"]]
     server.transport.close()
 

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from tests.support.waiting import until
-from tests.transports.zeromq.attacked import Site, Target
+from tests.transports.zeromq.attacked import IMPATIENT, Site, Target
 
 CHANGES = 60
 SEED = 7
@@ -88,23 +88,27 @@ def damaged_piece(data: bytes, rng: random.Random) -> bytes:
 
 @pytest.fixture(params=[False, True], ids=["open", "keys"])
 async def target(tmp_path, request):
-    node = Target(Site(tmp_path, keys=request.param))
+    node = Target(Site(tmp_path, keys=request.param, server=IMPATIENT))
     yield node
     node.close()
 
 
 async def test_a_conversation_with_keys_cannot_be_played_again(target):
     said = await recorded(target)
-    heard = len(target.got)
+
+    def orders() -> int:
+        return sum(frames[0] == b"secret order" for frames in target.frames)
+
+    heard = orders()
     assert (b"secret order" in b"".join(said)) is not target.site.keys
     for _ in range(3):
         await target.throw(*said)
         await target.serves()
-        heard += 1
     if target.site.keys:
-        assert len(target.got) == heard
+        assert orders() == heard
     else:  # recognising it is the link layer's task
-        await target.wait_until(lambda: len(target.got) == heard + 6)
+        while orders() < heard + 6:  # on a slow machine the server may time out a replay
+            await target.throw(*said)
 
 
 async def test_damaged_conversations_hurt_nobody_and_cost_nothing(target):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import random
-import socket
 
 import pytest
 from holon_transports.keys import write_key_pair
 from holon_transports.security import Curve
 from holon_transports.zeromq import ZmqTransport
 
+from tests.support.ports import free_ports
 from tests.transports.conformance import Net, TransportSuite
 
 
@@ -32,9 +32,7 @@ class TcpNet(ZmqNet):
 
     def endpoint(self, node):
         if node not in self.ports:
-            with socket.socket() as free:
-                free.bind(("127.0.0.1", 0))
-                self.ports[node] = free.getsockname()[1]
+            self.ports[node] = free_ports(1)[0]
         return f"tcp://127.0.0.1:{self.ports[node]}"
 
 
