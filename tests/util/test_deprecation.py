@@ -55,5 +55,5 @@ def test_the_reference_does_not_show_them(cls: type, name: str) -> None:
     page = "".join(written().values())
     section = page[page.index(f"\n### {cls.__name__}\n") :]
     section = section[: section.index("\n### ", 5)]
-    assert "**`" in section
-    assert f"**`{name}" not in section
+    assert f"#### {cls.__name__}." in section
+    assert f"#### {cls.__name__}.{name}\n" not in section

@@ -153,12 +153,12 @@ def test_a_class_of_the_program_that_was_started_is_recognised_under_its_real_na
 
 
 def test_a_class_of_the_other_sides_program_is_to_be_put_in_a_module():
-    said = sent_as("__main__.Bail", known_as="chatroom.Hail")
+    said = sent_as("__main__.Bail", known_as="chatroom.Mail")
     assert "put the class in a module that both sides import" in said
-    assert "another" not in said
+    assert "different class" not in said
 
 
 def test_a_class_that_is_known_nowhere_is_to_be_imported():
-    said = sent_as("chatroom.Bail", known_as="chatroom.Hail")
+    said = sent_as("chatroom.Bail", known_as="chatroom.Mail")
     assert said.endswith("import its module, or register_message it")
     assert "aliases=" in said

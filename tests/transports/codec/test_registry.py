@@ -53,6 +53,14 @@ class Apart:
     pass
 
 
+@pytest.fixture(autouse=True)
+def _names_are_restored(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Any registry writes the wire name on the class, and the tests share these classes."""
+    for cls in (Table, Pile, Apart):
+        for name, unset in (("__wire_name__", None), ("__wire_aliases__", ())):
+            monkeypatch.setattr(cls, name, vars(cls).get(name, unset), raising=False)
+
+
 def test_classes_that_hints_name_are_allowed_with_the_class_that_names_them() -> None:
     value = Table({"ada": Hand([Card(Suit.HEARTS, 1)], Pile(3))})
     assert loads(dumps(value)) == value
