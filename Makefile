@@ -38,11 +38,11 @@ test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and
 	$(PYTEST) --tier system --timeout 180 $(ARGS)
 
 # Ray may never connect in a process that has run many other tests, so its tests get their own.
-BACKENDS := tests/distributed/test_backends.py
+BACKENDS := tests/distributed/test_backends.py tests/distributed/test_example.py
 
 test-services: $(VENV)/.installed-dev ## run the tests with Kafka, Redis, etcd, Chromium, Dask and Ray
 ifneq ($(SERVICE),backends)
-	$(PYTEST) --tier services --timeout 300 $(addprefix --service ,$(SERVICE)) --ignore $(BACKENDS) $(ARGS)
+	$(PYTEST) --tier services --timeout 300 $(addprefix --service ,$(SERVICE)) $(addprefix --ignore ,$(BACKENDS)) $(ARGS)
 endif
 ifneq ($(filter backends,$(or $(SERVICE),backends)),)
 	$(BIN)/python -m pytest --timeout 300 $(BACKENDS) $(ARGS)

@@ -263,6 +263,7 @@ class Opened(Account):
     """An account that other systems may spawn."""
 
 
+@pytest.mark.system
 def test_systems_that_listen_reach_one_another_without_await() -> None:
     with (
         ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as one,
@@ -284,6 +285,7 @@ def test_systems_that_listen_reach_one_another_without_await() -> None:
             gone.ask(Balance(), timeout=30)
 
 
+@pytest.mark.system
 def test_a_cluster_is_joined_and_left_without_await() -> None:
     with (
         ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as one,
@@ -300,6 +302,7 @@ def test_a_cluster_is_joined_and_left_without_await() -> None:
         assert ("one", "left") in {(m.name, m.state) for m in one.cluster.members}
 
 
+@pytest.mark.system
 def test_a_system_that_cannot_listen_leaves_no_thread_behind() -> None:
     with ActorSystem("one", bind="tcp://127.0.0.1:0", attach=False, **PATIENT) as one:
         with pytest.raises(EndpointInUse):
@@ -324,6 +327,7 @@ FORKED: dict[str, Callable[[ActorSystem, Any, Engine], Any]] = {
 }
 
 
+@pytest.mark.system
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 def test_every_call_in_a_forked_process_fails_at_once_and_names_the_fork() -> None:
     with ActorSystem("web") as system, Engine(name="web") as engine:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from holon_actors import Actor, ActorRef, ActorSystem
 from holon_actors.actors import metrics
 from holon_actors.actors.metrics import read_system
@@ -108,6 +110,7 @@ async def test_a_system_that_was_never_used_has_no_metrics() -> None:
     assert list(read_system(ActorSystem("unused"))) == []
 
 
+@pytest.mark.system
 async def test_an_actor_in_a_process_is_counted_under_its_own_class(system: ActorSystem) -> None:
     read_system(system)
     ada = system.spawn(Account, dispatcher="process")

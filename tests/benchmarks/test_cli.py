@@ -9,6 +9,8 @@ from benchmarks import cli
 from benchmarks.units import MILLIONS_PER_S
 from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
+pytestmark = pytest.mark.system
+
 
 def tiny(target: Relative | Absolute) -> Work:
     return Work(

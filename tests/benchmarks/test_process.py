@@ -9,21 +9,25 @@ from benchmarks.work import Entrant
 PLAIN = Entrant(system="limit", worker="plain", size=100)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("work", ["tell", "ask", "skynet"])
 def test_a_worker_gives_its_value(work: str) -> None:
     assert measure(work, PLAIN, 100) > 0
 
 
+@pytest.mark.system
 def test_a_worker_that_raises_says_why() -> None:
     with pytest.raises(MeasurementFailed, match="KeyError: 'no such work'"):
         measure("no such work", PLAIN, 100)
 
 
+@pytest.mark.system
 def test_a_worker_that_does_not_exist_says_so() -> None:
     with pytest.raises(MeasurementFailed, match="no_such_worker"):
         measure("tell", Entrant(system="x", worker="no_such_worker", size=1), 1)
 
 
+@pytest.mark.system
 def test_a_worker_out_of_time_is_killed() -> None:
     before = {*psutil.Process().children()}  # of shared fixtures
     with pytest.raises(MeasurementFailed, match=r"no result within 0\.2 s"):

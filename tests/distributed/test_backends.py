@@ -28,6 +28,7 @@ from tests.distributed.backend_flows import (
 from tests.support.waiting import until
 
 pytestmark = [
+    pytest.mark.services("backends"),
     pytest.mark.timeout(120),
     pytest.mark.filterwarnings("ignore"),  # of Dask and Ray
 ]

@@ -165,6 +165,7 @@ def test_the_command_runs_a_flow_on_a_cluster(cluster: FakeCluster) -> None:
     assert cluster.ran
 
 
+@pytest.mark.system
 def test_a_flow_file_is_sent_along(tmp_path: Path) -> None:
     file = tmp_path / "prices.py"
     file.write_text("from holon_actors import flow\n\n@flow\ndef double(x): return 2 * x\n")

@@ -307,6 +307,7 @@ def test_addresses_that_cannot_be_dialled_are_refused_at_once() -> None:
             Worker(flows=FLOWS, join=url)
 
 
+@pytest.mark.system
 def test_an_address_that_is_not_loopback_needs_keys(network_url: str) -> None:
     with pytest.raises(EndpointRefused, match="keys"):
         Coordinator([network_url])

@@ -14,6 +14,8 @@ from holon_actors.blocking import Coordinator
 from holon_actors.blocking._loop import Loop
 from holon_actors.distributed import JobCancelled, Worker
 
+pytestmark = pytest.mark.system
+
 
 @flow
 def double(x: int) -> int:

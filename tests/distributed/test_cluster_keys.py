@@ -20,6 +20,8 @@ from tests.actors.remote.test_keys import Site
 from tests.support.ports import free_ports
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 
 @flow
 def double(x: int) -> int:

@@ -21,6 +21,8 @@ from tests.mesh.processes import started as started_in_process
 from tests.support import web
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 FLOWS = Path(__file__).with_name("cluster_flows.py")
 
 

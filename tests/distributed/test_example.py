@@ -14,6 +14,8 @@ import pytest
 from tests.distributed.backend_clusters import CLUSTERS
 from tests.mesh.processes import REPOSITORY, START
 
+pytestmark = pytest.mark.services("backends")
+
 EXAMPLE = REPOSITORY / "examples" / "cluster"
 
 

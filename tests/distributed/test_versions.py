@@ -14,6 +14,8 @@ from tests.distributed.processes import Started
 from tests.mesh.processes import FLOWS as SERVED
 from tests.support.last_release import THIS_VERSION, Release
 
+pytestmark = pytest.mark.system
+
 FLOWS = Path(__file__).with_name("cluster_flows.py")
 
 

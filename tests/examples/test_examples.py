@@ -38,6 +38,7 @@ def holon(*args):
     return CliRunner().invoke(cli, args)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("name", PRINTED)
 def test_an_example_prints_what_its_comments_say(name):
     ended = subprocess.run(
@@ -51,6 +52,7 @@ def test_an_example_prints_what_its_comments_say(name):
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, PRINTED[name], "")
 
 
+@pytest.mark.system
 def test_the_town_loses_no_order_when_a_node_is_killed():
     ended = subprocess.run(
         [sys.executable, "-W", "error", "examples/mesh/town.py"],
@@ -63,6 +65,7 @@ def test_the_town_loses_no_order_when_a_node_is_killed():
     assert (ended.returncode, ended.stdout) == (0, "20 orders, none lost\n"), ended.stderr
 
 
+@pytest.mark.system
 def test_the_bank_loses_nothing_when_its_processes_are_killed():
     ended = subprocess.run(
         [sys.executable, "-W", "error", "examples/bank_raft.py"],
@@ -80,6 +83,7 @@ def test_the_bank_loses_nothing_when_its_processes_are_killed():
     assert re.fullmatch(r"400 in the bank, (\d+) transfers confirmed, \1 made", last)
 
 
+@pytest.mark.system
 async def test_three_members_serve_a_store_until_they_are_ended(tmp_path):
     members = {name: f"ipc://{tmp_path}/{name}" for name in "abc"}  # its ports may be in use
     program = (
@@ -107,6 +111,7 @@ async def test_three_members_serve_a_store_until_they_are_ended(tmp_path):
                 await process.wait()
 
 
+@pytest.mark.system
 def test_a_member_has_to_have_a_name():
     ended = subprocess.run(
         [sys.executable, "examples/raft_member.py"], capture_output=True, text=True, cwd=REPOSITORY
@@ -126,6 +131,7 @@ def test_the_first_flow_runs_from_the_command_line():
     assert (ended.exit_code, ended.stdout) == (0, '"hello-holon-world"\n')
 
 
+@pytest.mark.system
 def test_make_demo_prints_the_table_and_where_the_time_went():
     recipe = subprocess.run(
         ["make", "--dry-run", "--no-print-directory", "demo"],

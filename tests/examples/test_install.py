@@ -12,6 +12,8 @@ import pytest
 
 from tests.examples.pages import REPOSITORY
 
+pytestmark = pytest.mark.system
+
 REQUIREMENTS = {
     "clone": ".",
     "git URL": f"holon-actors @ git+file://localhost{REPOSITORY}",

@@ -205,6 +205,7 @@ def test_every_load_error_has_its_own_kind() -> None:
     assert issubclass(FlowLoadError, HolonError)
 
 
+@pytest.mark.system
 def test_what_a_file_defines_pickles_and_loads_in_another_process(write: Write) -> None:
     add = load_flow(write(ADD))
     assert pickle.loads(pickle.dumps(add)) is add

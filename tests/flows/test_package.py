@@ -51,6 +51,7 @@ def test_every_export_is_there_and_has_one_home() -> None:
         _ = flows.nonsense
 
 
+@pytest.mark.system
 def test_importing_flows_imports_nothing_heavy() -> None:
     code = "import holon_actors.flows, sys; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

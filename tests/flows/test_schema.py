@@ -228,6 +228,7 @@ def test_schemas_are_json_schema() -> None:
     assert opaque.input_schema() == opaque.output_schema() == {}
 
 
+@pytest.mark.system
 def test_a_flow_without_hints_does_not_need_pydantic() -> None:
     import subprocess
 

@@ -9,6 +9,8 @@ from functools import partial
 from operator import itemgetter
 from typing import Any
 
+import pytest
+
 from holon_actors import flow, flows
 from holon_actors.flows._shared_name import shared_name
 from tests.examples.pages import REPOSITORY
@@ -49,6 +51,7 @@ def test_flows_without_a_name_are_told_apart() -> None:
     assert len(set(names())) == len(names())
 
 
+@pytest.mark.system
 def test_another_process_finds_the_same_names() -> None:
     program = "from tests.flows.test_shared_name import names; print(*names())"
     told = subprocess.check_output(

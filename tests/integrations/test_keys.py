@@ -67,6 +67,7 @@ async def over_grpc(engine: Engine) -> AsyncIterator[Client]:
         yield client
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("serving", [over_http, over_grpc])
 async def test_a_call_with_a_key_runs_once_whatever_its_types(serving: Any) -> None:
     ran.clear()
@@ -79,6 +80,7 @@ async def test_a_call_with_a_key_runs_once_whatever_its_types(serving: Any) -> N
     assert ran == ["tea"]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     "result",
     [{"a\udcff": ["name\ud800", 1.5]}, json.loads("[" * 100 + "]" * 100)],

@@ -20,6 +20,8 @@ from holon_actors.serving import Code
 from holon_actors.trace_context import TraceContext, current_trace
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 gates: list[asyncio.Event] = []
 seen: list[str] = []
 

@@ -26,6 +26,8 @@ from tests.support.ports import free_ports
 from tests.support.services.server import kept_port
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 CLIENTS = 8
 ENDS = [signal.SIGKILL, signal.SIGTERM, signal.SIGKILL]  # of one life after the other
 PATIENCE_S = 60.0

@@ -46,6 +46,7 @@ def boxes(side: int) -> list[Box]:
     return [Box(secret="hidden", side=side)]  # of a test
 
 
+@pytest.mark.system
 async def test_a_result_has_its_computed_fields_and_fits_its_schema() -> None:
     async with HttpServer(flows=[boxes]) as server, HttpClient(server.address) as client:
         found = await client.call("/boxes", 3)
@@ -60,6 +61,7 @@ def test_an_input_needs_its_excluded_fields_and_has_no_computed_ones() -> None:
     assert schema["required"] == [*schema["properties"]] == ["secret", "side"]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("kind", "value"),
     [
@@ -78,6 +80,7 @@ async def test_what_a_flow_takes_it_can_return(kind: Any, value: Any) -> None:
         assert await caller.call("echo", value) == value
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("number", ["1e9999999999999999999", "1e-9999999999999999999"])
 async def test_a_number_beyond_any_decimal_is_wrong_input(number: str) -> None:
     server = HttpServer(flows={"echo": echo(Decimal)})

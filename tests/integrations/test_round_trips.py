@@ -54,6 +54,7 @@ def reverse(file: File) -> File:
     return File(file.content[::-1])
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("served", [same_team, either])
 @pytest.mark.parametrize("way", [(HttpServer, HttpClient), (GrpcServer, GrpcClient)])
 async def test_models_have_the_names_of_their_schema_also_in_stored_answers(
@@ -65,6 +66,7 @@ async def test_models_have_the_names_of_their_schema_also_in_stored_answers(
             assert await client.call("it", Team.model_validate(TEAM), idempotency_key=key) == TEAM
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("content", [b"", b"hi", b"\xfb\xff\x00", b"\xff"])
 async def test_a_flow_gets_the_bytes_that_a_client_sends_as_json(content: bytes) -> None:
     def digits(data: bytes, text: str) -> str:

@@ -23,6 +23,8 @@ from tests.integrations.grpc.certificates import make_certificates
 from tests.mesh.processes import holon, started
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 FLOWS = '''
 from holon_actors import flow
 

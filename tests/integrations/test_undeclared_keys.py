@@ -148,6 +148,7 @@ def test_a_worker_keeps_the_keys():
     run_cluster(scenario, [keys_of])
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("protocol", [(HttpServer, HttpClient), (GrpcServer, GrpcClient)])
 async def test_a_server_drops_the_keys(protocol):
     @flow

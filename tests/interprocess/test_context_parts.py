@@ -83,6 +83,7 @@ print(read())
 """
 
 
+@pytest.mark.system
 def test_code_can_use_variables_that_no_module_has() -> None:
     local: ContextVar[str] = ContextVar("local", default="default")
     unset: ContextVar[str] = ContextVar("unset")

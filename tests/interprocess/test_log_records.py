@@ -117,6 +117,7 @@ def messages(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [r.getMessage() for r in caplog.records if r.name.startswith("holon-test")]
 
 
+@pytest.mark.system
 async def test_records_arrive_whole_in_order_and_before_the_result(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -138,6 +139,7 @@ async def test_records_arrive_whole_in_order_and_before_the_result(
     assert os.getpid() != pid
 
 
+@pytest.mark.system
 async def test_the_levels_are_those_that_the_program_has_now(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -158,6 +160,7 @@ async def test_the_levels_are_those_that_the_program_has_now(
     assert messages(caplog) == [f"at {n}" for n in (30, 20, 30, 10, 20, 30, 30, 20, 30)]
 
 
+@pytest.mark.system
 async def test_the_last_words_of_a_process_arrive(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -166,6 +169,7 @@ async def test_the_last_words_of_a_process_arrive(
     assert messages(caplog) == ["last words"]
 
 
+@pytest.mark.system
 async def test_threads_and_forks_of_a_process_can_log(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -173,6 +177,7 @@ async def test_threads_and_forks_of_a_process_can_log(
     assert messages(caplog) == ["thread"] * 5 + ["fork"]
 
 
+@pytest.mark.system
 async def test_what_the_program_sets_up_in_a_process_stays_and_nothing_is_written_twice(
     run: Run, caplog: pytest.LogCaptureFixture, tmp_path: Path
 ) -> None:
@@ -191,6 +196,7 @@ async def test_what_the_program_sets_up_in_a_process_stays_and_nothing_is_writte
     assert messages(caplog) == ["both"]
 
 
+@pytest.mark.system
 async def test_the_functions_of_logging_add_no_handler(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -226,6 +232,7 @@ def test_a_watch_reports_changes_only() -> None:
     watch.close()
 
 
+@pytest.mark.system
 async def test_a_record_is_awaited_by_nobody(caplog: pytest.LogCaptureFixture) -> None:
     """Records that are sent between two messages arrive by themselves."""
     async with ActorSystem("logs", ask_timeout=30.0) as system:

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from holon_actors import ActorSystem
 from holon_actors.flows import load_flow
 from holon_actors.interprocess.module_places import PLACES, portable, with_places
@@ -34,6 +36,7 @@ def unpickled_elsewhere(data: bytes, before: str = "") -> str:
     return done.stdout.decode().strip()
 
 
+@pytest.mark.system
 def test_objects_travel_with_the_places_of_their_modules(tmp_path: Path) -> None:
     mark = load_flow(write(tmp_path / "first/yard"))
     data = pickle.dumps(with_places([mark, mark()]))
@@ -43,6 +46,7 @@ def test_objects_travel_with_the_places_of_their_modules(tmp_path: Path) -> None
     assert type(value) is type(mark())
 
 
+@pytest.mark.system
 def test_a_pickled_flow_is_found_where_its_name_is_taken(tmp_path: Path) -> None:
     first, second = write(tmp_path / "first/berth"), write(tmp_path / "second/berth")
     data = pickle.dumps(load_flow(first))
@@ -52,6 +56,7 @@ def test_a_pickled_flow_is_found_where_its_name_is_taken(tmp_path: Path) -> None
     assert unpickled_elsewhere(pickle.dumps(0), code).split() == ["first", "second", "0"]
 
 
+@pytest.mark.system
 async def test_an_actor_of_a_flow_file_gets_its_neighbours_in_a_process(tmp_path: Path) -> None:
     write(tmp_path / "third/dock")
     actor = (

@@ -65,6 +65,7 @@ os._exit(0)
 """
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     "without",
     [

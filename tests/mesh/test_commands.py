@@ -18,6 +18,8 @@ from tests.mesh.processes import FLOWS, NodeProcess, holon, start_node, started,
 from tests.support import web
 from tests.support.ports import free_ports
 
+pytestmark = pytest.mark.system
+
 EXACT = r'{"money": 12345678901234567890.10, "data": "\u0061Gk="}'
 
 

@@ -14,6 +14,8 @@ from tests.mesh.processes import holon, start_node
 from tests.support.waiting import until
 from tests.support.web import get
 
+pytestmark = pytest.mark.system
+
 WAITING = """
 import asyncio
 from pathlib import Path

@@ -19,7 +19,7 @@ from holon_actors.mesh import (
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of
 from tests.actors.remote.test_keys import Site
 
-pytestmark = pytest.mark.usefixtures("patient_links")
+pytestmark = [pytest.mark.system, pytest.mark.usefixtures("patient_links")]
 
 
 @flow

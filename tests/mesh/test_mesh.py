@@ -14,7 +14,7 @@ from holon_actors.mesh import MeshNode, Router, ServiceNotFound, StaticDiscovery
 from holon_actors.serving import StreamNeeded
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.usefixtures("patient_links")
+pytestmark = [pytest.mark.system, pytest.mark.usefixtures("patient_links")]
 
 ended: list[object] = []
 

@@ -9,7 +9,7 @@ from holon_actors.actors.metrics import read_system
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery, metrics
 from holon_actors.telemetry.metric_values import Distribution
 
-pytestmark = pytest.mark.usefixtures("patient_links")
+pytestmark = [pytest.mark.system, pytest.mark.usefixtures("patient_links")]
 
 
 @flow

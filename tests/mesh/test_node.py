@@ -20,7 +20,7 @@ from holon_actors.serving import Answer, Call, Code
 from tests.serving.conformance import FLOWS, Conformance, Serving
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.usefixtures("patient_links")
+pytestmark = [pytest.mark.system, pytest.mark.usefixtures("patient_links")]
 
 
 @dataclass

@@ -22,6 +22,8 @@ from holon_actors.mesh.node_link import NodeLink
 from holon_actors.testing import Simulation
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 
 class Told(StaticDiscovery):
     """Tells what the test puts into `changes`."""

@@ -15,6 +15,8 @@ from holon_actors.serving import OutcomeUnknown
 from tests.mesh.processes import NodeProcess, start_node
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 CALLERS = 200
 BEAT_S = 3.0  # long, as a busy machine can keep a process waiting for a second or two
 

@@ -246,6 +246,7 @@ def test_after_a_pause_that_makes_no_sense_a_call_is_not_made_again(pause: float
     assert len(run(dict.fromkeys("abc", lambda _: odd), scenario)) == 1
 
 
+@pytest.mark.system
 async def test_a_stream_of_which_an_item_was_read_is_not_begun_again() -> None:
     began: list[str] = []
 

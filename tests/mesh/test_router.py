@@ -24,7 +24,7 @@ from holon_actors.serving import OutcomeUnknown
 from tests.mesh.scripted import Listed
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.usefixtures("patient_links")
+pytestmark = [pytest.mark.system, pytest.mark.usefixtures("patient_links")]
 
 began: list[str] = []
 

@@ -15,6 +15,8 @@ import pytest
 from holon_actors.runtime import Engine, WorkerCrashed
 from tests.runtime.sample_flows import add, fork_and_die
 
+pytestmark = pytest.mark.system
+
 Until = Callable[[Callable[[], object]], Awaitable[None]]
 
 

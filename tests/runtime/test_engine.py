@@ -65,6 +65,7 @@ class Gate:
         return value
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "loop", "thread", "process", "auto", None])
 async def test_execute_runs_a_flow_under_every_isolation(isolation: Any) -> None:
     async with Engine() as engine:
@@ -72,6 +73,7 @@ async def test_execute_runs_a_flow_under_every_isolation(isolation: Any) -> None
         assert await engine.execute(add, {"x": 5, "y": 3}, isolation=isolation) == 8
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["loop", "thread", "process", "auto", None])
 async def test_execute_runs_an_async_flow_wherever_it_can_wait(isolation: Any) -> None:
     async with Engine() as engine:
@@ -149,6 +151,7 @@ async def test_a_flows_own_error_passes_through_unchanged() -> None:
         assert engine.stats().failed == 3
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "loop", "thread", "process"])
 async def test_stop_iteration_reaches_the_caller(isolation: Any) -> None:
     @flow
@@ -161,6 +164,7 @@ async def test_stop_iteration_reaches_the_caller(isolation: Any) -> None:
         assert await engine.execute(add, (1, 1), isolation=isolation) == 2
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "loop", "thread", "process"])
 async def test_a_flow_sees_the_context_variables_of_its_caller(isolation: Any) -> None:
     async def call(request: Any) -> Any:
@@ -250,6 +254,7 @@ async def test_a_burst_into_an_idle_engine_may_fill_slots_and_queue() -> None:
         assert await asyncio.gather(*executions) == [0, 1, 2, 3, 4]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["loop", "thread", "process"])
 async def test_a_timeout_frees_the_caller(isolation: Any) -> None:
     gate, clock = Gate(), LoopClock()
@@ -501,6 +506,7 @@ async def test_the_seed_of_the_rng_decides_the_jitter() -> None:
     assert delays[0] == delays[1]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "loop", "thread", "process"])
 async def test_the_context_travels_into_every_isolation(isolation: Any) -> None:
     async with Engine() as engine:
@@ -510,6 +516,7 @@ async def test_the_context_travels_into_every_isolation(isolation: Any) -> None:
         assert await engine.execute(user, isolation=isolation) is None
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "loop", "thread", "process"])
 async def test_a_trace_has_a_span_per_node_wherever_it_runs(isolation: Any) -> None:
     work = add | echo | echo

@@ -13,6 +13,8 @@ from holon_actors import flow
 from holon_actors.runtime import Engine
 from tests.support.forks import in_fork
 
+pytestmark = pytest.mark.system
+
 
 @flow
 def add(x: int, y: int) -> int:

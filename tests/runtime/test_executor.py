@@ -103,6 +103,7 @@ async def test_a_retry_may_run_while_the_thread_of_the_first_attempt_goes_on(unt
         await until(lambda: engine.stats().leases == ())
 
 
+@pytest.mark.system
 async def test_a_worker_process_ends_with_its_executor(
     note: str, read_note: Callable[[], Awaitable[str]]
 ) -> None:

@@ -16,6 +16,8 @@ from holon_actors.flows import flow
 from holon_actors.runtime import Engine, ErrorRecovery, FlowExited
 from tests.runtime.sample_flows import add
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize("isolation", ["inline", "loop", "thread", "process"])
 async def test_an_exit_is_an_ordinary_error_also_for_tasks_that_wait(isolation: Any) -> None:

@@ -45,6 +45,7 @@ async def test_failures_are_counted_and_stay_the_callers_own() -> None:
         assert found["nodes"][0]["timing"]["failed"] == 1
 
 
+@pytest.mark.system
 async def test_a_worker_process_adds_up_what_its_nodes_take() -> None:
     each = flows.map(echo).with_meta(name="each")
     async with Engine(isolation="process") as engine:

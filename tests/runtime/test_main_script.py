@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.system
+
 SCRIPT = """
 from __future__ import annotations
 import asyncio, multiprocessing, pickle

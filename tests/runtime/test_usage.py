@@ -16,6 +16,8 @@ from holon_actors.flows import flow
 from holon_actors.runtime import Engine, ResourceLimits
 from holon_actors.runtime._usage import ProcessTree
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 def child() -> Iterator[int]:

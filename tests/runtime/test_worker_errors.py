@@ -11,6 +11,8 @@ import pytest
 from holon_actors.flows import flow
 from holon_actors.runtime import Engine, RemoteFlowError
 
+pytestmark = pytest.mark.system
+
 
 class Declined(Exception):
     def __init__(self, code: int, why: str) -> None:

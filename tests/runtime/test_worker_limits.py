@@ -12,6 +12,8 @@ from tests.runtime import sample_flows
 from tests.runtime.sample_flows import add
 from tests.runtime.test_worker_slot import engine
 
+pytestmark = pytest.mark.system
+
 
 async def test_memory_over_the_limit_fails_the_flow() -> None:
     async with engine(resource_limits=ResourceLimits(memory="512MB")) as one:

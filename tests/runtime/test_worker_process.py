@@ -17,6 +17,8 @@ from holon_actors.runtime.flow_codes import FlowCodes
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 from tests.runtime.sample_flows import add, sleep_forever
 
+pytestmark = pytest.mark.system
+
 Until = Callable[[Callable[[], object]], Awaitable[None]]
 
 _PARENT = """

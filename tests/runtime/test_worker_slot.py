@@ -31,6 +31,8 @@ from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import Custom, Point, add, echo, where
 from tests.support.soak import runs
 
+pytestmark = pytest.mark.system
+
 Until = Callable[[Callable[[], object]], Awaitable[None]]
 ReadNote = Callable[[], Awaitable[str]]
 

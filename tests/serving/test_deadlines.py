@@ -43,6 +43,7 @@ async def server() -> AsyncIterator[FlowServer]:
         yield FlowServer(flows, engine, clock=lambda: 0.0, rng=random.Random(1))
 
 
+@pytest.mark.system
 async def test_work_whose_time_is_over_is_dropped_without_running(
     server: FlowServer,
 ) -> None:
@@ -56,6 +57,7 @@ async def test_work_whose_time_is_over_is_dropped_without_running(
     assert ran == {"hold": 1}
 
 
+@pytest.mark.system
 async def test_a_caller_whose_clock_is_wrong_still_gets_answers(server: FlowServer) -> None:
     codes = [
         (await server.answer(Call(flow="echo", input="late", timeout=-5.0))).code for _ in range(30)
@@ -71,6 +73,7 @@ def test_at_most_a_fifth_of_all_calls_is_dropped_as_expired() -> None:
     assert sum(limit.may_drop(6_000, 10.0) for _ in range(1_000)) == 10
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("isolation", ["inline", "thread", "process"])
 async def test_a_flow_inherits_the_deadline_wherever_it_runs(
     server: FlowServer, isolation: Isolation

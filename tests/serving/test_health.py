@@ -14,6 +14,8 @@ from holon_actors.serving import health
 from holon_actors.serving.health import HealthServer
 from tests.support.web import get
 
+pytestmark = pytest.mark.system
+
 
 class Server:
     """A health server, and what it is about."""

@@ -14,6 +14,7 @@ from holon_actors.serving.signals import SIGNALS, wait_for_signal
 from tests.support.waiting import until
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("number", SIGNALS)
 async def test_one_signal_drains_all_nodes_of_a_process(number: signal.Signals) -> None:
     gate = asyncio.Event()
@@ -51,6 +52,7 @@ async def test_servers_may_end_in_any_order() -> None:
     assert signal.getsignal(signal.SIGTERM) is before
 
 
+@pytest.mark.system
 async def test_without_a_signal_a_server_runs_until_it_is_cancelled() -> None:
     node = MeshNode("a", port=0)
     running = asyncio.ensure_future(node.run())
@@ -73,6 +75,7 @@ async def test_outside_of_the_main_thread_signals_are_left_alone() -> None:
     assert await asyncio.to_thread(lambda: asyncio.run(short()))
 
 
+@pytest.mark.system
 async def test_a_server_that_cannot_go_on_is_stopped_and_run_raises_the_cause() -> None:
     class Failing(MeshNode):
         async def serve_forever(self) -> NoReturn:

@@ -21,6 +21,8 @@ from holon_actors.serving import (
     StoreUnavailable,
 )
 
+pytestmark = pytest.mark.system
+
 ran: list[str] = []
 
 

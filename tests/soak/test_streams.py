@@ -93,6 +93,7 @@ async def patiently(ask: Done) -> int:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.services("kafka")
 @pytest.mark.parametrize("guarantee", ["at-least-once", "exactly-once"])
 async def test_no_record_of_kafka_is_lost(guarantee: str, tmp_path: Path) -> None:
     try:
@@ -130,6 +131,7 @@ async def test_no_record_of_kafka_is_lost(guarantee: str, tmp_path: Path) -> Non
         assert {*found.values(), *dead.values()} == {1}
 
 
+@pytest.mark.services("redis")
 async def test_no_entry_of_redis_is_lost(tmp_path: Path) -> None:
     try:
         server = RedisServer(tmp_path, durable=True)

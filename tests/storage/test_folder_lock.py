@@ -36,6 +36,7 @@ signal.pause()
 """
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("kind", ["fork", "multiprocessing", "subprocess"])
 def test_a_process_that_outlives_the_owner_does_not_hold_its_lock(
     kind: str, tmp_path: Path

@@ -163,6 +163,7 @@ def dying(tmp_path: Path) -> Iterator[Path]:
         (device / "reset").write_text("1")
 
 
+@pytest.mark.system
 async def test_a_device_that_dies_is_noticed_at_the_next_sync(dying: Path) -> None:
     disk = OsDisk(dying / "data")
     file = disk.open("log", create=True)

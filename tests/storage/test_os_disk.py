@@ -428,6 +428,7 @@ def test_a_file_is_no_folder(tmp_path: Path):
         OsDisk(tmp_path / "file")
 
 
+@pytest.mark.system
 def test_the_lock_of_a_killed_process_is_free(tmp_path: Path):
     code = (
         "import sys, os\n"

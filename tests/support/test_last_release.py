@@ -6,9 +6,12 @@ import sys
 from pathlib import Path
 
 import holon_transports
+import pytest
 
 import holon_actors
 from tests.support.last_release import THIS_VERSION, Release
+
+pytestmark = pytest.mark.system
 
 
 def main() -> None:

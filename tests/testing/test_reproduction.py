@@ -29,6 +29,8 @@ from holon_actors.storage import StorageError
 from holon_actors.testing import Simulation
 from tests.testing.kit import Echo, Get, Put, Register, interpreter, output
 
+pytestmark = pytest.mark.system
+
 # Two nodes, faults, and an assertion that some runs break.
 FAILING = """
 import asyncio, json, sys

@@ -622,12 +622,14 @@ for seed in range(4):
 """
 
 
+@pytest.mark.system
 def test_a_seed_gives_the_same_trace_whatever_the_hash_seed() -> None:
     one = output(sys.executable, PROGRAM, 1, hash_seed=0)
     assert one == output(sys.executable, PROGRAM, 1, hash_seed=4711)
     assert one != output(sys.executable, PROGRAM, 2, hash_seed=0)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
 def test_a_seed_gives_the_same_trace_on_every_python(version: str) -> None:
     there = output(interpreter(version), PROGRAM, 1, hash_seed=7)

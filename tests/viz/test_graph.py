@@ -82,6 +82,7 @@ def test_a_mermaid_label_holds_no_character_with_a_meaning(name):
     assert not set(re.sub(r"#\d+;", "", label)) & set('"<>&#;`[]{}|\\\n\r')
 
 
+@pytest.mark.services("diagrams")
 @needs_dot
 @settings(max_examples=15, deadline=None)
 @given(st.text(min_size=1))
@@ -92,6 +93,7 @@ def test_graphviz_reads_any_name_and_shows_it(name):
     assert texts[0].replace("\xa0", " ").strip().startswith(shown.strip())
 
 
+@pytest.mark.services("diagrams")
 @needs_dot
 def test_svg_shows_every_leaf():
     svg = visualize(pipeline, "svg")
@@ -107,6 +109,7 @@ def test_without_graphviz_the_error_says_what_to_install(monkeypatch):
         visualize(pipeline, "svg")
 
 
+@pytest.mark.services("diagrams")
 @needs_dot
 def test_text_that_is_not_dot_is_an_error_with_graphvizs_own_words():
     with pytest.raises(GraphvizFailed, match="syntax error"):

@@ -22,6 +22,8 @@ from holon_actors.viz.system_drawing import draw_actors, draw_mesh, draw_raft
 from tests.viz.made_flows import NAMES, Made, made_flows
 from tests.viz.mermaid import MermaidParser, needs_mermaid
 
+pytestmark = pytest.mark.services("diagrams")
+
 needs_dot = pytest.mark.skipif(
     shutil.which("dot") is None and not os.environ.get("HOLON_REQUIRE_SERVICES"),
     reason="Graphviz is not installed",

@@ -45,6 +45,7 @@ async def test_the_supervision_tree_leads_from_parents_to_children() -> None:
             visualize(system, trace=[])
 
 
+@pytest.mark.system
 async def test_the_mesh_leads_from_services_to_nodes() -> None:
     async with MeshNode(name="calculator", flows={"add": add}, port=0) as node:
         router = Router(discovery=StaticDiscovery([node.endpoint]))

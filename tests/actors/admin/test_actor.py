@@ -285,6 +285,7 @@ async def test_the_log_is_kept_from_the_start_if_somebody_may_attach(bank, admin
     assert (await admin.ask(GetSystemLog(page.lines[-1].number))).lines == []
 
 
+@pytest.mark.system
 async def test_a_short_name_of_a_message_is_that_of_the_module_of_a_process_actor(
     bank, admin, monkeypatch
 ):

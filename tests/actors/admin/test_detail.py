@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from holon_actors import Actor, Bounded, Priority
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.kernel._gate import BUSY
@@ -43,6 +45,7 @@ async def test_an_actor_on_a_thread_says_so(system):
     assert detail_of(ref, system.clock(), "").dispatcher == "thread"
 
 
+@pytest.mark.system
 async def test_an_actor_in_a_process_shows_its_class_and_its_process(system):
     ref = system.spawn(Echo, name="far", dispatcher="process")
     assert await ref.ask("x") == "x"

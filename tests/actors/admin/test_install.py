@@ -7,6 +7,8 @@ import pytest
 from holon_actors import ActorSystem
 from holon_actors.actors.admin import local_systems
 
+pytestmark = pytest.mark.system
+
 
 @pytest.mark.parametrize(
     ("options", "variable", "answers", "found"),

@@ -32,6 +32,7 @@ async def asked(admin: ActorRef[Any], request: Any) -> Any:
     return await admin.ask(request, timeout=50)
 
 
+@pytest.mark.system
 @EACH_DISPATCHER
 async def test_a_paused_actor_handles_one_message_for_each_step(
     bank: ActorSystem, admin: ActorRef[Any], dispatcher: str
@@ -66,6 +67,7 @@ async def test_a_paused_actor_handles_one_message_for_each_step(
     assert bank.snapshot()[0].processed == 5
 
 
+@pytest.mark.system
 @EACH_DISPATCHER
 async def test_a_step_tells_of_a_failure_and_a_restarted_actor_stays_paused(
     bank: ActorSystem, admin: ActorRef[Any], dispatcher: str

@@ -34,6 +34,7 @@ from tests.actors.kit import virtual
 from tests.support.waiting import until
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("scheme", ["tcp", "inproc"])
 async def test_nodes_join_by_any_seed_and_all_know_all(scheme: str) -> None:
     async with nodes("abc", scheme) as (a, b, c):
@@ -44,6 +45,7 @@ async def test_nodes_join_by_any_seed_and_all_know_all(scheme: str) -> None:
         await until(lambda: a.cluster.members == b.cluster.members == c.cluster.members, 50)
 
 
+@pytest.mark.system
 async def test_before_any_join_there_is_the_node_itself() -> None:
     async with nodes("a", "tcp") as (a,):
         [me] = a.cluster.members
@@ -81,6 +83,7 @@ async def test_two_nodes_may_join_each_other_at_the_same_time() -> None:
             await wait_members(system, lambda s=system: alive(s) == ["a", "b"])
 
 
+@pytest.mark.system
 async def test_a_seed_that_is_not_there_is_named() -> None:
     async with nodes("a", "tcp") as (a,):
         with pytest.raises(ClusterUnreachable, match=r"127\.0\.0\.1:1\b") as unreachable:
@@ -255,6 +258,7 @@ async def test_gossip_to_the_dead_is_no_dead_letter() -> None:
         assert a.statistics().dead_letters == 0
 
 
+@pytest.mark.system
 async def test_the_cluster_says_what_it_is() -> None:
     async with nodes("a", "tcp") as (a,):
         assert repr(a.cluster) == "<Cluster of a with 1 members>"

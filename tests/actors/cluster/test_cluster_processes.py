@@ -10,6 +10,8 @@ import pytest
 
 from tests.actors.cluster.kit import alive, join_all, member, nodes, url, wait_members
 
+pytestmark = pytest.mark.system
+
 _CHILD = """
 import asyncio, sys
 from holon_actors import ActorSystem

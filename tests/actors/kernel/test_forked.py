@@ -15,7 +15,7 @@ from holon_actors.actors.process.process_ref import ProcessRef
 from tests.actors.kit import Collector, Echo, HowMany, Ping, Scripted
 from tests.support.forks import in_fork
 
-pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+pytestmark = [pytest.mark.system, pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")]
 
 VERBS: dict[str, Callable[[ActorSystem, Any], Coroutine[Any, Any, Any]]] = {
     "ask": lambda system, ref: ref.ask(Ping(), timeout=30),

@@ -79,6 +79,7 @@ async def test_a_message_class_in_place_of_an_answer_is_named(
                          "return Deposit(...)")  # fmt: skip
 
 
+@pytest.mark.system
 async def test_another_node_or_process_wants_message_classes(system: ActorSystem) -> None:
     async with ActorSystem("far", bind="inproc://far") as far:
         ref = system.ref(far.spawn(Echo).address)

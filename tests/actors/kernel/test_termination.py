@@ -162,6 +162,7 @@ async def test_a_shutdown_waits_for_pipes_that_it_cancelled() -> None:
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("dispatcher", "where"),
     [("loop", "started"), ("thread", "started"), ("process", "started"), ("process", "__init__")],

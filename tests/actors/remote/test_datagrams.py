@@ -66,6 +66,7 @@ async def line(request: Any, tmp_path: Any) -> AsyncIterator[Line]:
         yield Line(*systems)
 
 
+@pytest.mark.system
 async def test_a_datagram_arrives_as_bytes_with_its_sender(line: Line, kinds: list[int]) -> None:
     await line.open()
     kinds.clear()
@@ -77,6 +78,7 @@ async def test_a_datagram_arrives_as_bytes_with_its_sender(line: Line, kinds: li
     assert kinds == [packets.DATAGRAM]
 
 
+@pytest.mark.system
 async def test_without_a_link_a_datagram_is_sent_by_tell_which_opens_one(
     line: Line, kinds: list[int]
 ) -> None:
@@ -86,6 +88,7 @@ async def test_without_a_link_a_datagram_is_sent_by_tell_which_opens_one(
     assert kinds == [packets.DATA]
 
 
+@pytest.mark.system
 async def test_datagrams_of_one_turn_share_a_packet_and_keep_their_order(
     line: Line, kinds: list[int]
 ) -> None:
@@ -99,6 +102,7 @@ async def test_datagrams_of_one_turn_share_a_packet_and_keep_their_order(
     assert kinds == [packets.DATAGRAM] * 2  # the first does not wait
 
 
+@pytest.mark.system
 async def test_large_datagrams_are_sent_by_tell_and_not_overtaken(
     line: Line, kinds: list[int]
 ) -> None:
@@ -112,6 +116,7 @@ async def test_large_datagrams_are_sent_by_tell_and_not_overtaken(
     assert packets.DATA in kinds
 
 
+@pytest.mark.system
 async def test_queued_messages_are_not_overtaken_by_datagrams(line: Line) -> None:
     await line.open()
     line.ref.tell(b"told", line.sender)
@@ -120,6 +125,7 @@ async def test_queued_messages_are_not_overtaken_by_datagrams(line: Line) -> Non
     assert line.texts() == [b"told", b"sent"]
 
 
+@pytest.mark.system
 async def test_over_a_full_channel_datagrams_are_sent_by_tell(line: Line, kinds: list[int]) -> None:
     await line.open()
     kinds.clear()
@@ -136,6 +142,7 @@ async def test_over_a_full_channel_datagrams_are_sent_by_tell(line: Line, kinds:
     assert packets.DATAGRAM not in kinds
 
 
+@pytest.mark.system
 async def test_after_the_link_is_lost_the_next_datagram_opens_another(line: Line) -> None:
     await line.open()
     line.route.send(b"before")

@@ -18,6 +18,8 @@ from tests.actors.kit import PATIENT
 from tests.actors.remote.kit import Account, Add, Total
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 
 class Site:
     """The keys of a system, and its folder of known keys."""

@@ -150,6 +150,7 @@ def test_last_words_that_wait_for_room_come_before_the_end() -> None:
     assert isinstance(end, Terminated)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("lost", [False, True])
 async def test_the_end_waits_for_last_words_that_take_another_link(
     tmp_path: Any, lost: bool

@@ -388,6 +388,7 @@ async def test_a_system_can_be_asked_who_it_is(pair: Any) -> None:
         await one.connect("inproc://nowhere", timeout=0.1)
 
 
+@pytest.mark.system
 async def test_a_node_is_known_by_what_it_advertises_and_by_where_it_listens(
     tmp_path: Any,
 ) -> None:
@@ -538,6 +539,7 @@ async def test_a_node_without_a_known_name_is_logged_by_its_endpoint(pair: Any) 
     assert down.node == "inproc:nowhere"
 
 
+@pytest.mark.system
 async def test_a_node_can_be_dialled_at_several_endpoints_and_no_link_ends_another() -> None:
     options: dict[str, Any] = {"attach": False, **PATIENT}
     async with (
@@ -558,6 +560,7 @@ async def test_a_node_can_be_dialled_at_several_endpoints_and_no_link_ends_anoth
             assert len(caller._remote.conversations()) == 1, "one session serves both names"
 
 
+@pytest.mark.system
 async def test_a_client_that_dials_a_second_endpoint_still_gets_replies_from_the_first() -> None:
     options: dict[str, Any] = {"attach": False, **PATIENT}
     async with (

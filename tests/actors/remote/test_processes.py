@@ -18,6 +18,8 @@ from tests.actors.kit import PATIENT, Heard
 from tests.actors.remote.kit import Add, Slow, Total, Watcher, lose_patience, sizes
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 ROOT = Path(__file__).parents[3]
 
 

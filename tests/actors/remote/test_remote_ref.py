@@ -34,6 +34,8 @@ from tests.actors.remote.kit import (
 )
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture(params=TRANSPORTS)
 async def pair(request: Any, tmp_path: Any) -> AsyncIterator[Any]:

@@ -319,6 +319,7 @@ class Tally(Actor):
         return None
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("failing", [0, 11, 19])
 async def test_an_actor_in_a_process(stage: Stage, failing: int) -> None:
     there = stage.other.spawn(Tally, dispatcher="process", supervision=SUPERVISION)

@@ -16,6 +16,8 @@ from tests.actors.remote import visitor
 from tests.support.last_release import THIS_VERSION, Release, unpack_release
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 SECOND_RELEASE = "938fbbad141b"  # also 0.1.0
 
 

@@ -9,6 +9,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from holon_actors.compat.thespian import (
     Actor,
     ActorAddress,
@@ -19,6 +21,8 @@ from holon_actors.compat.thespian import (
     PoisonMessage,
     WakeupMessage,
 )
+
+pytestmark = pytest.mark.system
 
 
 class Order:

@@ -75,6 +75,7 @@ def test_work_that_fails_goes_back_to_the_one_who_sent_it(simple: ActorSystem) -
     assert simple.ask(smiths, 1)[0] == 1
 
 
+@pytest.mark.system
 def test_work_that_ends_the_processes_of_two_members_is_not_given_to_a_third() -> None:
     system = ActorSystem("multiprocTCPBase", transientUnique=True)
     try:

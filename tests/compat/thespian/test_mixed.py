@@ -124,6 +124,7 @@ def test_a_program_shares_its_system_with_thespian_actors() -> None:
         assert holon.spawn(Squarer).ask(2) == 4
 
 
+@pytest.mark.system
 def test_a_reference_of_holon_is_an_address(either: ActorSystem) -> None:
     doubler = either.createActor(Doubler)
     ref = either.holon.spawn(Squarer)
@@ -144,6 +145,7 @@ def test_an_address_equals_the_reference_and_is_a_key(simple: ActorSystem) -> No
     assert address != simple.createActor(Doubler)
 
 
+@pytest.mark.system
 def test_an_actor_of_holon_can_be_a_child_of_a_thespian_actor(either: ActorSystem) -> None:
     parent = either.createActor(Delegating)
     answer, helper = either.ask(parent, 7, 30)

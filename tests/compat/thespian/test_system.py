@@ -51,6 +51,7 @@ class Painter(Echo):
     pass
 
 
+@pytest.mark.system
 def test_an_ask_returns_what_the_actor_sends_back(either: ActorSystem) -> None:
     assert either.ask(either.createActor(Echo), "hello", 30) == "hello"
 
@@ -92,6 +93,7 @@ def test_what_is_no_class_of_actors_is_refused(simple: ActorSystem, wrong: Any) 
         simple.createActor(wrong)
 
 
+@pytest.mark.system
 def test_the_error_of_a_constructor_is_raised_by_create_actor(either: ActorSystem) -> None:
     with pytest.raises(OSError, match="no disk"):
         either.createActor(Failing)

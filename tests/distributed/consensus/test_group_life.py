@@ -190,6 +190,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.system
 def test_a_folder_that_another_process_uses_is_locked(tmp_path: Path) -> None:
     folder = str(tmp_path / "data")
     other = subprocess.Popen(
@@ -205,6 +206,7 @@ def test_a_folder_that_another_process_uses_is_locked(tmp_path: Path) -> None:
     asyncio.run(begin_and_end(tmp_path))
 
 
+@pytest.mark.system
 async def test_an_address_in_use_is_said_to_be_so_and_the_folder_is_free_again(
     tmp_path: Path,
 ) -> None:
@@ -258,6 +260,7 @@ async def test_a_close_that_is_given_up_has_ended_the_calls_all_the_same(sim, gr
     assert member.status().stopped
 
 
+@pytest.mark.system
 async def test_a_member_may_be_closed_by_several_at_once(tmp_path: Path) -> None:
     members = {"a": "tcp://127.0.0.1:0"}
     async with RaftGroup("a", members, Registers(), data_dir=tmp_path) as member:

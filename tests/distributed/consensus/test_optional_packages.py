@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.system
+
 CHILD = Path(__file__).with_name("raft_child.py")
 OPTIONAL = ("caio", "xxhash", "zstandard")
 

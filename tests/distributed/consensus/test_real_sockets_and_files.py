@@ -5,8 +5,12 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from pathlib import Path
 
+import pytest
+
 from holon_actors.distributed.consensus import RaftGroup, StateMachine
 from tests.support.ports import free_ports
+
+pytestmark = pytest.mark.system
 
 
 class Tally(StateMachine):

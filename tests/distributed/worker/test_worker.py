@@ -23,6 +23,8 @@ from holon_actors.distributed import Coordinator, NoWorkers, PoisonTask, Schedul
 from holon_actors.distributed.coordinator import worker_registry
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 LIMIT = 512 * 1024 * 1024
 HEARTBEAT_S = 30.0  # a link that a busy machine breaks would count against a task
 

@@ -52,6 +52,7 @@ def test_a_place_that_is_gone_is_a_missing_module(tmp_path: Path) -> None:
         import_module(look.__module__)
 
 
+@pytest.mark.system
 def test_other_programs_import_nothing_of_this(tmp_path: Path) -> None:
     code = "import sys, holon_actors; holon_actors.flow(len); print(*sys.modules, *sys.meta_path)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

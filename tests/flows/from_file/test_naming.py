@@ -105,6 +105,7 @@ def test_init_and_main_are_the_package_and_its_program(tmp_path: Path) -> None:
     assert load_flow(str(tmp_path / "canal/__init__.py"))() == "canal"
 
 
+@pytest.mark.system
 def test_a_program_in_a_package_and_its_flow_file_have_one_name(tmp_path: Path) -> None:
     more = "import sys\nprint(__spec__.name)\n"
     write(tmp_path, {"sluice/__init__.py": "", "sluice/main.py": flow_file(more)})

@@ -141,6 +141,7 @@ def test_a_mended_file_can_be_loaded(tmp_path: Path) -> None:
     assert where(tmp_path) == "mended"
 
 
+@pytest.mark.system
 def test_holon_needs_the_modules_that_it_keeps(tmp_path: Path) -> None:
     from holon_actors.flows.from_file.neighbours import _ALWAYS_STANDARD
 

@@ -20,6 +20,8 @@ from tests.mesh.discovery.conformance import Announcing, Remote, RemoteSource, W
 from tests.mesh.discovery.consul_server import ConsulServer
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 OUTAGE = "Consul failed, retrying"
 
 

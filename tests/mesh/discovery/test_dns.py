@@ -17,6 +17,8 @@ from tests.mesh.discovery.conformance import Remote, RemoteSource, Watcher, node
 from tests.mesh.discovery.dns_server import HOST, SERVICE, DnsServer
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.system
+
 FAST = DnsSettings(ttl_min_s=0.01, ttl_max_s=0.01, timeout_s=0.6, doubt_s=0.0)
 
 

@@ -19,6 +19,8 @@ from tests.mesh.discovery.conformance import Announcing, Remote, RemoteSource, W
 from tests.mesh.discovery.etcd_server import EtcdServer, encoded
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.services("etcd")
+
 numbers = count()
 OUTAGE = "etcd failed, retrying"
 

@@ -39,6 +39,7 @@ def test_a_missing_package_is_reported_at_once_with_its_extra(
         make()
 
 
+@pytest.mark.system
 def test_importing_the_mesh_loads_no_extra() -> None:
     code = (
         "import sys, holon_actors.mesh\n"

@@ -73,6 +73,7 @@ async def source() -> AsyncIterator[Source]:
         await cluster.put([])
 
 
+@pytest.mark.system
 class TestPeerDiscovery(Changing):
     """Over real links."""
 
@@ -124,6 +125,7 @@ def test_a_member_stays_until_the_cluster_has_declared_it_down() -> None:
     Simulation(1).run(scenario)
 
 
+@pytest.mark.system
 async def test_a_node_outside_of_the_cluster_is_refused_with_the_way_in() -> None:
     async with ActorSystem("app", bind="tcp://127.0.0.1:0") as system:
         node = MeshNode("calculator", port=0, discovery=PeerDiscovery(system))

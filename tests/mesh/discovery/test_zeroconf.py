@@ -45,6 +45,7 @@ async def source() -> AsyncIterator[Source]:
     await neighbours.put([])
 
 
+@pytest.mark.system
 class TestZeroconfDiscovery(Changing, Announcing):
     """With real packets."""
 
@@ -56,6 +57,7 @@ class TestZeroconfDiscovery(Changing, Announcing):
         await watcher.close()
 
 
+@pytest.mark.system
 async def test_instances_whose_names_begin_alike_are_told_apart(source: Source) -> None:
     discovery = source.discovery()
     for node, number in zip(nodes(7001, 7002), "12", strict=True):

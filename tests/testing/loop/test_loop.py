@@ -270,12 +270,14 @@ for scheduler in (RandomOrder, Pct):
 """
 
 
+@pytest.mark.system
 def test_a_seed_gives_the_same_run_whatever_the_hash_seed() -> None:
     one = output(sys.executable, PROGRAM, 1, hash_seed=0)
     assert one == output(sys.executable, PROGRAM, 1, hash_seed=12345)
     assert one != output(sys.executable, PROGRAM, 2, hash_seed=0)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
 def test_a_seed_gives_the_same_run_on_every_python(version: str) -> None:
     there = output(interpreter(version), PROGRAM, 1, hash_seed=7)

@@ -271,6 +271,7 @@ def test_both_ends_count_depth_alike(wrap: Any) -> None:
         loads(dumps(nested(wrap, 6)), limits=limits)
 
 
+@pytest.mark.system
 def test_the_same_set_makes_the_same_bytes_in_any_process() -> None:
     code = (
         "from holon_transports.codec import dumps;"

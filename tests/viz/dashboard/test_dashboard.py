@@ -25,6 +25,8 @@ from tests.actors.kit import Echo, Scripted
 from tests.support.account import Account, Balance
 from tests.viz.dashboard.conftest import TOKEN
 
+pytestmark = pytest.mark.system
+
 
 @pytest.fixture
 async def client(dashboard: Dashboard) -> AsyncIterator[aiohttp.ClientSession]:

@@ -13,6 +13,7 @@ from holon_actors.viz import Dashboard
 from tests.viz.dashboard.browser import missing, opened
 
 pytestmark = [
+    pytest.mark.services("browser"),
     pytest.mark.timeout(180),
     pytest.mark.skipif(
         missing() is not None and os.environ.get("HOLON_REQUIRE_SERVICES") != "1",

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from playwright.async_api import Page
 
 pytestmark = [
+    pytest.mark.services("browser"),
     pytest.mark.timeout(180),
     pytest.mark.skipif(
         missing() is not None and os.environ.get("HOLON_REQUIRE_SERVICES") != "1",

@@ -52,12 +52,14 @@ async def test_an_engine_tells_of_its_flows(shop: ActorSystem) -> None:
         assert answer["found"]["flows"][0]["name"] == "double"
 
 
+@pytest.mark.system
 async def test_a_node_tells_of_its_mesh() -> None:
     async with MeshNode(name="calculator", port=0, flows=[double]) as node:
         (answer,) = (await read(node.system))["mesh"]
     assert [each["name"] for each in answer["found"]["flows"]] == ["double"]
 
 
+@pytest.mark.system
 async def test_a_coordinator_tells_of_its_jobs() -> None:
     async with Coordinator(bind="tcp://127.0.0.1:0") as coordinator:
         await coordinator.submit(double, 1, id="job-1")

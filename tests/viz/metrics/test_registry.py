@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from prometheus_client import Counter, generate_latest
 
 from holon_actors import Actor, ActorRef, ActorSystem, Engine, flow
@@ -50,6 +51,7 @@ async def test_another_thread_may_scrape_the_registry() -> None:
         assert b'holon_actors{actor="Idle"} 1.0' in text
 
 
+@pytest.mark.system
 async def test_metrics_of_the_program_are_shown_by_its_servers_too() -> None:
     async with ActorSystem("shop") as system, Engine(system=system) as engine:
         sold = Counter("shop_sold", "Things sold.", registry=metrics_registry(system))

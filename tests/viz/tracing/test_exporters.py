@@ -61,6 +61,7 @@ async def test_an_exporter_that_fails_fails_no_actor_and_loses_no_file(
     assert [event["ph"] for event in events].count("X") == 3
 
 
+@pytest.mark.system
 async def test_a_recorder_that_was_refused_leaves_no_thread_and_does_not_end_the_other() -> None:
     before = senders()
     with collecting() as collector:
@@ -75,6 +76,7 @@ async def test_a_recorder_that_was_refused_leaves_no_thread_and_does_not_end_the
     assert len(first.spans) == 1
 
 
+@pytest.mark.system
 async def test_a_recorder_that_is_started_again_sends_again() -> None:
     with collecting() as collector:
         async with ActorSystem("shop") as system:
@@ -87,6 +89,7 @@ async def test_a_recorder_that_is_started_again_sends_again() -> None:
     assert [span.name for span in collector.spans["shop"]] == ["Echo int", "Echo str"]
 
 
+@pytest.mark.system
 def test_a_text_that_is_no_unicode_loses_no_span() -> None:
     with collecting() as collector:
         exporter = otlp.OtlpExporter(collector.url)
@@ -96,6 +99,7 @@ def test_a_text_that_is_no_unicode_loses_no_span() -> None:
     assert [span.status.message for span in collector.spans["shop"]] == ["no file \\udcff", ""]
 
 
+@pytest.mark.system
 def test_the_end_does_not_try_every_batch_on_a_collector_that_is_away(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -109,6 +109,7 @@ async def test_messages_take_their_trace_to_other_nodes() -> None:
         ]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("dispatcher", ["thread", "process"])
 async def test_actors_on_threads_and_in_processes_take_part(dispatcher: Any) -> None:
     async with ActorSystem("shop") as system:
@@ -137,6 +138,7 @@ async def test_actors_on_threads_and_in_processes_take_part(dispatcher: Any) -> 
     ]
 
 
+@pytest.mark.system
 async def test_what_a_process_actor_asks_is_below_its_message() -> None:
     async with ActorSystem("shop") as system:
         with TraceRecorder(system) as recorder:
@@ -207,6 +209,7 @@ def traceparent(_: int) -> str:
     return "" if trace is None else trace.traceparent
 
 
+@pytest.mark.system
 async def test_what_a_worker_process_sends_along_is_the_span_of_its_node() -> None:
     async with Engine() as engine:
         with TraceRecorder(engine.system) as recorder:
@@ -217,6 +220,7 @@ async def test_what_a_worker_process_sends_along_is_the_span_of_its_node() -> No
         assert await engine.execute(traceparent, 1) == ""  # the same process, and no trace
 
 
+@pytest.mark.system
 async def test_a_trace_goes_on_over_http_grpc_and_the_mesh() -> None:
     async with (
         HttpServer(flows=[double]) as web,
@@ -250,6 +254,7 @@ async def test_a_trace_goes_on_over_http_grpc_and_the_mesh() -> None:
         ]
 
 
+@pytest.mark.system
 async def test_a_collector_gets_all_spans() -> None:
     with collecting() as collector:
         async with ActorSystem("shop") as system:
@@ -264,6 +269,7 @@ async def test_a_collector_gets_all_spans() -> None:
     assert found["Stock int"].trace_id == found["Shop int"].trace_id
 
 
+@pytest.mark.system
 async def test_tasks_of_a_job_belong_to_the_trace_of_who_gave_it() -> None:
     async with (
         Worker(bind="tcp://127.0.0.1:0", flows={"double": double}) as worker,

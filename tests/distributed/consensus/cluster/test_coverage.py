@@ -10,6 +10,8 @@ import pytest
 
 from tests.distributed.consensus.cluster.mutation import CORE, ROOT, UNIT_TESTS
 
+pytestmark = pytest.mark.system
+
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "-m", "not hypothesis")
 
 

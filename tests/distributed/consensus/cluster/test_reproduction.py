@@ -29,6 +29,7 @@ def expected() -> list[str]:
     return found
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("hash_seed", [2, 3])
 def test_a_seed_is_the_same_run_whatever_the_hashes_are(
     expected: list[str], hash_seed: int
@@ -36,6 +37,7 @@ def test_a_seed_is_the_same_run_whatever_the_hashes_are(
     assert fingerprints(sys.executable, hash_seed) == expected
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
 def test_a_seed_is_the_same_run_on_every_python(expected: list[str], version: str) -> None:
     needs = "tests.distributed.consensus.cluster.running"

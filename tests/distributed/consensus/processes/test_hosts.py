@@ -17,6 +17,8 @@ from tests.distributed.consensus.processes.load import read_operations
 from tests.hosts.network import HUB, NAMES, Network
 from tests.support.soak import SOAK
 
+pytestmark = pytest.mark.services("hosts")
+
 TORMENT_S = 5.0 if not SOAK else 15.0 if SOAK == 1 else 120.0
 
 

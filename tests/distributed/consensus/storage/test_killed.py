@@ -8,10 +8,14 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from holon_actors.distributed.consensus.core.effects import Recovered
 from holon_actors.distributed.consensus.storage import LogStore
 from holon_actors.storage import OsDisk
 from tests.support.soak import runs
+
+pytestmark = pytest.mark.system
 
 CHILD = Path(__file__).with_name("killed_child.py")
 

@@ -116,6 +116,7 @@ def test_keys_with_a_prefix_are_deleted_as_one_change(kv):
     assert kv.query(GetRevision()) == 4
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("there", "expected", "done"),
     [
