@@ -19,6 +19,8 @@ from typing import Any
 import pytest
 import zmq
 
+from tests.support.soak import SOAK
+
 TESTS = Path(__file__).parents[1]
 
 TIERS = ("quick", "system", "services")
@@ -176,7 +178,7 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any]) -> Generator[None, 
 def pytest_runtest_call(item: pytest.Function) -> Generator[None, Any, Any]:
     result = yield
     used = _used.union(*(_used_by_fixture.get(name, ()) for name in item.fixturenames))
-    if used and _tier_of(item) == "quick":
+    if used and _tier_of(item) == "quick" and SOAK <= 1:  # a soak spreads its seeds over processes
         uses = " and ".join(sorted(used))
         pytest.fail(f"this test {uses}: mark it with @pytest.mark.system", pytrace=False)
     return result

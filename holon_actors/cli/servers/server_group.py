@@ -70,7 +70,7 @@ class ServerGroup(Lifecycle):
         )
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Take no new calls anywhere, and wait for those under server. Returns the number of calls
+        """Stop accepting calls on all servers, and wait for those in flight. Returns the number
         that had to be cancelled.
         """
         return sum(await asyncio.gather(*(server.drain(timeout) for server in self._servers)))

@@ -178,5 +178,5 @@ def test_settings_that_make_no_sense_are_refused() -> None:
         BalancerSettings(panic_share=2)
     with pytest.raises(ConfigError, match=r"BalancerSettings\(rest=nan\)"):
         BalancerSettings(rest=float("nan"))
-    with pytest.raises(ConfigError, match="strategy='fastest': .*round-robin"):
+    with pytest.raises(ConfigError, match=r"strategy='fastest': .*round-robin"):
         Balancer("fastest", rng=None)  # type: ignore[arg-type]
