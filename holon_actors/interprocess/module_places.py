@@ -6,6 +6,7 @@ Pickles of its flows therefore say where it is. Worker processes import this mod
 
 from __future__ import annotations
 
+import os
 import sys
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -22,6 +23,15 @@ class Place(NamedTuple):
 
 # By the name of the module. Like `sys.modules`, which it explains, there is one in each process.
 PLACES: dict[str, Place] = {}
+
+
+def import_roots() -> dict[str, str]:
+    """Return the directory that contains the top-level package of each flow file, by its name."""
+    return {
+        name: place.path.rsplit(os.sep, name.count(".") + 1)[0] or os.sep
+        for name, place in tuple(PLACES.items())
+        if place.is_flow_file
+    }
 
 
 def places_named_in(data: bytes) -> dict[str, tuple[str, bool]] | None:

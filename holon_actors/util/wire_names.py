@@ -7,14 +7,27 @@ module paths, as that version derived them from the module. New ones are `holon.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-__all__ = ["former_names", "stable_name", "wire_named"]
+__all__ = [
+    "SOURCE_ROOTS",
+    "former_names",
+    "note_former_module",
+    "other_spellings",
+    "stable_name",
+    "wire_named",
+]
 
 C = TypeVar("C", bound=type)
 
 _NAMES = "__holon_wire_names__"
+
+# The usual names of the directory that contains a project's packages.
+SOURCE_ROOTS = ("src", "lib", "python")
+
+# The present names of modules and packages, by a former one. It belongs to the process, as they do.
+_FORMER_MODULES: dict[str, str] = {}
 
 
 def wire_named(name: str, *former: str) -> Callable[[C], C]:
@@ -42,3 +55,24 @@ def former_names(cls: type) -> tuple[str, ...]:
     """Return the names that are still read for a class, but no longer written."""
     names: tuple[str, ...] = cls.__dict__.get(_NAMES, ())
     return names[1:]
+
+
+def note_former_module(former: str, present: str) -> None:
+    """Note that classes of a module or package may have been sent or stored under another name."""
+    _FORMER_MODULES[former] = present
+
+
+def other_spellings(name: str) -> Iterator[str]:
+    """Yield the names that a user's class may have here, if no class has the name `name`.
+
+    The module in `src/shop/orders.py` is `shop.orders`, but it is `src.shop.orders` in 0.1.0 and in
+    programs that import it from the project's directory.
+    """
+    parts = name.split(".")
+    for count in range(1, len(parts)):
+        present = _FORMER_MODULES.get(".".join(parts[:count]))
+        if present is not None:
+            yield ".".join([present, *parts[count:]])
+        if parts[count - 1] in SOURCE_ROOTS and count < len(parts) - 1:
+            yield ".".join(parts[count:])
+    yield from (f"{root}.{name}" for root in SOURCE_ROOTS)

@@ -13,6 +13,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.actors.remote.remote_ref import RemoteRef
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import other_spellings
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
@@ -74,7 +75,7 @@ def spawn_for_peer(system: ActorSystem, order: Any, asker: AskerProxy) -> None:
 def _ordered(system: ActorSystem, order: Any) -> Any:
     match order:
         case [str(wanted), list(args), dict(kwargs), None | str() as name]:
-            cls = _find(wanted)
+            cls = next(filter(None, map(_find, (wanted, *other_spellings(wanted)))), None)
         case _:
             raise SpawnRefused("?", "an invalid spawn request")
     if cls is None:

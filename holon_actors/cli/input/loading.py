@@ -68,11 +68,9 @@ def _importing(target: str) -> Iterator[None]:
         sys.path.insert(0, here)
     file = Path(_source_of(target))
     if file.suffix == ".py" and file.is_file():
-        from holon_actors.flows.from_file import root_of  # noqa: PLC0415  # only for files
+        from holon_actors.flows.from_file import append_root  # noqa: PLC0415  # only for files
 
-        root = str(root_of(file.resolve()))
-        if root not in sys.path:
-            sys.path.append(root)
+        append_root(file.resolve())
     with data_only_stdout():
         yield
 

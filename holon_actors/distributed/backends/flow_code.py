@@ -20,7 +20,7 @@ from holon_actors.distributed.packed import Packed, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
 from holon_actors.interprocess.context_parts import code_dumps
-from holon_actors.interprocess.module_places import PLACES, Place, with_places
+from holon_actors.interprocess.module_places import PLACES, Place, import_roots, with_places
 from holon_actors.runtime import UnpicklableFlow
 
 __all__ = ["FlowCode", "load_flow"]
@@ -54,11 +54,25 @@ class FlowCode:
         modules = [name for name in _VALUES if name in sys.modules]
         try:
             code = code_dumps((messages, made))
-            places = pickle.dumps(with_places(None))
+            places = pickle.dumps(with_places(_Roots()))
             return cls(pack([modules, _flow_files_in(code), places, code]))
         except Exception as error:  # code of users may run while it is pickled
             reason = f"{type(error).__name__}: {error}"
             raise UnpicklableFlow(made.meta.name, type(made).__name__, reason) from error
+
+
+class _Roots:
+    """Unpickling it lets a process import the packages of flow files, if its machine has them."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # The others have noted places, and are found without `sys.path`.
+        entries = {str(Path(entry).resolve()) for entry in sys.path}
+        roots = sorted(entries.intersection(import_roots().values()))
+        return (_append_roots, (roots,)) if roots else (tuple, ())
+
+
+def _append_roots(roots: list[str]) -> None:
+    sys.path += [root for root in roots if root not in sys.path and Path(root).is_dir()]
 
 
 def _flow_files_in(code: bytes) -> list[list[str]]:
@@ -96,6 +110,7 @@ def _load_file(name: str, path: str, source: str) -> None:
         return
     module = ModuleType(name)
     module.__file__ = path
+    module.__package__ = name.rpartition(".")[0]
     sys.modules[name] = module
     try:
         exec(compile(source, path, "exec"), vars(module))  # noqa: S102  # as in `load_flow`

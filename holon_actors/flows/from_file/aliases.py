@@ -2,6 +2,7 @@
 
 - The plain name of a neighbour, while a flow file is loaded: for `import_module("place")` and the
   like, which are no import statements.
+- A name that includes the source root: `src.shop.orders` for `shop.orders`.
 - The names that such modules had in version 0.1, in pickles. They consist of this package's name
   and the path: `holon_actors.flows.from_file._2fhome_2fada_2forders_2epy`.
 """
@@ -18,8 +19,9 @@ from pathlib import Path
 from threading import local
 from types import ModuleType
 
-from holon_actors.flows.from_file.naming import name_module
+from holon_actors.flows.from_file.naming import name_module, places_of
 from holon_actors.flows.from_file.neighbours import neighbour
+from holon_actors.interprocess.module_places import PLACES, import_roots
 
 _PACKAGE = __name__.rpartition(".")[0]
 
@@ -58,6 +60,22 @@ def spec_within_alias(name: str) -> ModuleSpec | None:
     return ModuleSpec(name, _AliasLoader(f"{sys.modules[package].__name__}.{inner}"))
 
 
+def spec_through_root(name: str, path: Sequence[str]) -> ModuleSpec | None:
+    """Return a spec that leads to a module whose name was written with the root of a flow file in
+    it, or None for other names. Otherwise the module would be loaded twice.
+    """
+    package, _, inner = name.rpartition(".")
+    own = getattr(sys.modules.get(package), "__name__", package)
+    if own != package:
+        tops = {each.partition(".")[0] for each in PLACES}
+        is_alias = own.partition(".")[0] in tops and package.endswith(f".{own}")
+        return ModuleSpec(name, _AliasLoader(f"{own}.{inner}")) if is_alias else None
+    roots = set(import_roots().values()).intersection(path)
+    if roots and any(str(place.parent) in roots for place in places_of(inner) or ()):
+        return ModuleSpec(name, _AliasLoader(inner))
+    return None
+
+
 class AliasFinder:
     """Finds modules by their aliases, if no other finder knows the name."""
 
@@ -92,6 +110,7 @@ class _AliasLoader(Loader):
         self._own_name = own_name
 
     def exec_module(self, module: ModuleType) -> None:
+        del sys.modules[module.__name__]  # a circular import must not get this empty module
         # The importer returns what is in `sys.modules` afterwards.
         sys.modules[module.__name__] = import_module(self._own_name)
         _loading.aliases.append(module.__name__)

@@ -20,8 +20,13 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
 
-from holon_actors.flows.from_file.aliases import neighbours_importable, spec_within_alias
+from holon_actors.flows.from_file.aliases import (
+    neighbours_importable,
+    spec_through_root,
+    spec_within_alias,
+)
 from holon_actors.flows.from_file.neighbours import with_neighbours
+from holon_actors.flows.from_file.source_roots import replaces_installed
 from holon_actors.interprocess.module_places import PLACES, Place, share_with_children
 
 
@@ -77,6 +82,8 @@ class PlaceFinder:
         place = PLACES.get(name)
         if place is not None:
             return _spec_at(name, place, path)
+        if path is not None and PLACES and (alias := spec_through_root(name, path)):
+            return alias
         if path is not None and name.partition(".")[0] in PLACES:
             return _spec_within(path, name)
         return spec_within_alias(name)
@@ -84,9 +91,10 @@ class PlaceFinder:
 
 def _spec_at(name: str, place: Place, path: Sequence[str] | None) -> ModuleSpec | None:
     ordinary = PathFinder.find_spec(name, path)
-    if ordinary is not None and place.path not in _places_in(ordinary):
-        return None  # `sys.path` has changed, and the name now belongs to another module
     where = Path(place.path)
+    others = set() if ordinary is None else _places_in(ordinary)
+    if others and place.path not in others and not replaces_installed(where, map(Path, others)):
+        return None  # `sys.path` has changed, and the name now belongs to another module
     if where.is_dir():
         return _package_at(name, where)
     if not where.is_file():

@@ -1,22 +1,29 @@
 """Gives the file of a flow the name that its module would have in the user's own program.
 
-1. If `sys.path` leads to the file, the name is that of an ordinary import: `package.main`. The file
-   then is one module, whoever imports it.
-2. Otherwise the name begins with the outermost package of the file, and for a file outside of
-   packages with its folder: `/srv/north/main.py` is `north.main`. A number is added if this process
-   already uses the first part for something else: `north_2.main`.
+1. If an ordinary import finds the file, the name is that of the import: `package.main`. The file
+   then is one module, whoever imports it. Of several such names the shortest wins, and a source
+   root is never part of one: `src/shop/orders.py` is `shop.orders`.
+2. Otherwise the name begins below the source root, or with the outermost package of the file, and
+   for a file outside of packages with its folder: `/srv/north/main.py` is `north.main`. A number is
+   added if this process already uses the first part for something else: `north_2.main`.
 """
 
 from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Iterator
 from importlib.machinery import ModuleSpec, all_suffixes
 from pathlib import Path
 
+from holon_actors.flows.from_file.source_roots import replaces_installed, source_root
 from holon_actors.interprocess.module_places import PLACES, Place
+from holon_actors.util.wire_names import note_former_module
 
 _RELATIVE = re.compile(rb"^[ \t]*from[ \t]*(\.+)[ \t]*[\w.]*[ \t]*import\b", re.MULTILINE)
+
+# The entries of `sys.path` that `append_root` has added. They are no evidence of a source root.
+_APPENDED: set[Path] = set()
 
 
 def name_module(path: str | Path, *, is_flow_file: bool = False) -> str:
@@ -28,24 +35,40 @@ def name_module(path: str | Path, *, is_flow_file: bool = False) -> str:
         path = path.parent
     name = _loaded_name(path)
     if name is None:
-        root = root_of(path)
-        name = _ordinary_name(path, root) or _own_name(path, root)
+        lowest = _lowest_root(path)
+        source = source_root(path, lowest)
+        name = _ordinary_name(path, lowest, source) or _own_name(path, lowest, source)
         PLACES[name] = Place(str(path), is_flow_file)
+        _note_former_names(path, lowest, name)
     return name
+
+
+def append_root(file: Path) -> None:
+    """Append the root of a flow file to `sys.path`, for processes that import by it."""
+    root = root_of(file)
+    if all(Path(entry).resolve() != root for entry in sys.path):
+        sys.path.append(str(root))
+        _APPENDED.add(root)
 
 
 def root_of(path: Path) -> Path:
     """Return the folder that contains the outermost package of a module. It is the module's own
     folder if that is no package.
 
-    A folder without `__init__.py` is a package only if the file needs one for a relative import.
+    A folder without `__init__.py` is a package only if it is below a source root, or if the file
+    needs one for a relative import.
     """
+    lowest = _lowest_root(path)
+    return source_root(path, lowest) or lowest
+
+
+def _lowest_root(path: Path) -> Path:
+    """Return the innermost folder from which the module can be imported."""
     root = path.parent
     while (root / "__init__.py").is_file():
         root = root.parent
-    if root == path.parent:
-        root = path.parents[min(_relative_levels(path), len(path.parents) - 1)]
-    return root
+    needed = path.parents[min(_relative_levels(path), len(path.parents) - 1)]
+    return root if needed.is_relative_to(root) else needed
 
 
 def _relative_levels(path: Path) -> int:
@@ -88,28 +111,56 @@ def _loaded_name(path: Path) -> str | None:
     return next((name for name in names if name in sys.modules), None)
 
 
-def _ordinary_name(path: Path, root: Path) -> str | None:
+def _ordinary_name(path: Path, lowest: Path, source: Path | None) -> str | None:
     """Return the name by which an ordinary import finds the module, or None."""
     if path.is_file() and _stem(path) is None:
         return None
-    for entry in sys.path:
-        base = Path(entry).resolve()
-        if not root.is_relative_to(base):
-            continue
+    names = {base: name for base, name in _names(path, lowest) if _finds(name, base, path)}
+    loaded = next((name for name in names.values() if name in sys.modules), None)
+    if loaded is not None:
+        return loaded
+    here = Path.cwd()
+    if source is not None:
+        # The current directory is in `sys.path` wherever the user happens to be.
+        below = (base for base in names if base.is_relative_to(source))
+        chosen = (base for base in below if base != here and base not in _APPENDED)
+        return names.get(next(chosen, source))
+    return next((names[base] for base in sorted(names, key=_APPENDED.__contains__)), None)
+
+
+def _names(path: Path, lowest: Path) -> Iterator[tuple[Path, str]]:
+    """Yield each folder from which the module could be imported, innermost first, and its name."""
+    for base in (lowest, *lowest.parents):
         parts = [*path.parent.relative_to(base).parts, _stem(path) or path.name]
-        first = path if len(parts) == 1 else base / parts[0]
-        name = ".".join(parts)
-        if any("." in part for part in parts) or first not in (places_of(parts[0]) or ()):
-            continue
-        if name in sys.modules and path not in (places_of(name) or ()):
-            continue  # loaded from elsewhere, while `sys.path` was another one
-        return name
-    return None
+        if any("." in part for part in parts):
+            return
+        yield base, ".".join(parts)
 
 
-def _own_name(path: Path, root: Path) -> str:
+def _finds(name: str, base: Path, path: Path) -> bool:
+    """Return whether `import name` finds the module at `path`, by way of `base`."""
+    top, dot, _ = name.partition(".")
+    if (base / top if dot else path) not in (places_of(top) or ()):
+        return False
+    # It may have been loaded from elsewhere, while `sys.path` was another one.
+    return name not in sys.modules or path in (places_of(name) or ())
+
+
+def _note_former_names(path: Path, lowest: Path, name: str) -> None:
+    """Keep classes readable that were stored when the current directory decided on the name."""
+    inner = len(path.relative_to(lowest).parts) - 1  # the parts below the outermost package
+    package = name.rsplit(".", inner)[0]
+    for _, other in _names(path, lowest):
+        if other != name:
+            note_former_module(other.rsplit(".", inner)[0], package)
+
+
+def _own_name(path: Path, lowest: Path, source: Path | None) -> str:
     """Return a name that no other module has, and note the places of the packages in it."""
-    base = path.parent.parent if root == path.parent else root
+    base = source or lowest
+    is_top_level = source is not None and _is_free(_stem(path) or path.name, path)
+    if base == path.parent and not is_top_level and (source is None or path.is_file()):
+        base = base.parent
     folders = [folder for folder in reversed(path.parents) if folder.is_relative_to(base)]
     name = ""
     for place in (*folders[1:], path):
@@ -132,7 +183,10 @@ def _is_free(name: str, place: Path) -> bool:
     """Return whether `name` can be the name of the module at `place`."""
     if name in PLACES:
         return PLACES[name].path == str(place)
-    return "." in name or places_of(name) is None
+    others = None if "." in name else places_of(name)
+    if others is None:
+        return True
+    return bool(others) and name not in sys.modules and replaces_installed(place, others)
 
 
 def _stem(path: Path) -> str | None:

@@ -21,7 +21,7 @@ from collections.abc import Iterable
 from typing import Any, TypeVar
 
 from holon_actors.errors import ConfigError
-from holon_actors.util.wire_names import former_names, stable_name
+from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 from holon_transports.codec._hints import reached_classes, resolved_hints
 from holon_transports.codec._shapes import Shape, can_travel, shape_of
 
@@ -97,7 +97,8 @@ class Registry:
 
     def find(self, name: str) -> type | None:
         """Return the class that has a name, of any of the three kinds, or None."""
-        return self._named(name) or self._places.get(name)
+        found = self._named(name) or self._places.get(name)
+        return found or next(filter(None, map(self._places.get, other_spellings(name))), None)
 
     def _named(self, name: str) -> type | None:
         if name not in self._by_name:
