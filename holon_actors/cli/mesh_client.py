@@ -41,7 +41,7 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
         raise OutcomeUnknown(call.flow)
     error = rebuild(answered.error)
     if answered.code == Code.FAILED.value:
-        raise FlowFailed(call.flow, error, endpoint)
+        raise FlowFailed(call.flow, error, endpoint) from error
     raise error
 
 

@@ -69,11 +69,14 @@ class LogLine:
 
 @message(name="holon.work.JobDetails")
 class JobDetails:
-    """A job, a breakdown of its time, and the last lines that its tasks have logged."""
+    """A job, a breakdown of its time, and the last lines that its tasks have logged. If a task has
+    failed, `traceback` is its traceback on the worker.
+    """
 
     info: JobInfo
     trace: JobTrace
     log: list[LogLine]
+    traceback: str = ""
 
 
 @message(name="holon.work.DescribeJobs")

@@ -15,6 +15,7 @@ from typing import Any
 
 from holon_actors.flows import Flow, coerce_input, flow
 from holon_actors.flows.schema import ExternalInput
+from holon_actors.serving.sent_error import SentError
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Batch", "Part", "each"]
@@ -43,6 +44,9 @@ class Part:
 
     results: list[Any]
     error: Exception | None = None  # of the input after those
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Part, (self.results, None if self.error is None else SentError(self.error))
 
 
 @lru_cache(maxsize=1_000)

@@ -117,7 +117,10 @@ def test_a_submitted_job_is_found_by_its_id(address: str) -> None:
     assert "status     done" in shown
     on(address, "submit", f"{FLOWS}:fail", "--input", "no", "--id", "failing")
     failed = holon("jobs", "result", "failing", "--on", address)
-    assert failed.stderr == "error: flow 'fail' failed at task 0 on worker w1: ValueError: no\n"
+    assert failed.stderr == (
+        "error: flow 'fail' failed at task 0 on worker w1: ValueError: no"
+        " (--debug shows the traceback)\n"
+    )
     assert "WARNING sums at w1: 3 numbers" in shown
 
 

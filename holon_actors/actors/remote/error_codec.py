@@ -15,13 +15,15 @@ from typing import Any, TypeVar
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
 from holon_actors.errors import ConfigError, HolonError, builtin_base
-from holon_actors.util.wire_names import former_names, stable_name
+from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
-__all__ = ["describe", "rebuild", "register_error"]
+__all__ = ["describe", "rebuild", "register_error", "remote_traceback"]
 
 E = TypeVar("E", bound=type[Exception])
 
-_TRACEBACK_CHARS = 8_000
+_TRACEBACK_CHARS = 16_000
+_ENTRY_CHARS = 1_000  # of one frame or message in a traceback
+_ELSEWHERE = "On the other node:\n"
 _TEXT_CHARS = 8_000
 _FACTS_MAX = 32
 _PLAIN = (str, int, float, bool, bytes, type(None))
@@ -65,8 +67,31 @@ def describe(error: BaseException) -> list[Any]:
         _text(error),
         args,
         dict(list(facts.items())[:_FACTS_MAX]),
-        _clean("".join(traceback.format_exception(error))[-_TRACEBACK_CHARS:]),
+        _traceback_of(error),
     ]
+
+
+def _traceback_of(error: BaseException) -> str:
+    """Return the traceback. A long one loses its middle: the first cause is at its start, and the
+    line that raised at its end. A long message does not displace the frames.
+    """
+    entries = (_abridged(entry, _ENTRY_CHARS) for entry in traceback.format_exception(error))
+    return _clean(_abridged("".join(entries), _TRACEBACK_CHARS))
+
+
+def _abridged(text: str, length: int) -> str:
+    if len(text) <= length:
+        return text
+    gap = "\n  [...]\n"
+    half = (length - len(gap)) // 2
+    return f"{text[:half]}{gap}{text[-half:]}"
+
+
+def remote_traceback(error: BaseException) -> str:
+    """Return the traceback that an error had on another node, or "" if it was not raised there."""
+    notes = (note for note in getattr(error, "__notes__", ()) if isinstance(note, str))
+    found = next((note for note in notes if note.startswith(_ELSEWHERE)), "")
+    return found.removeprefix(_ELSEWHERE) if 'File "' in found else ""
 
 
 def _args_of(error: BaseException) -> tuple[Any, ...]:
@@ -84,21 +109,29 @@ def rebuild(value: Any) -> BaseException:
         name, type_name, text, args, facts, trace = value
     except (TypeError, ValueError):
         return RemoteError("unknown", f"an error that cannot be decoded: {value!r:.200}", "")
+    error = _known(name, args, facts)
+    if error is None:
+        error = RemoteError(str(type_name), str(text), str(trace))
+    if trace:
+        vars(error)["__notes__"] = [f"{_ELSEWHERE}{trace}"]  # a frozen class rejects `add_note`
+    return error
+
+
+def _known(name: Any, args: Any, facts: Any) -> BaseException | None:
+    """Return an exception of the named class, or None if this node cannot make one."""
     cls = _find(name) if isinstance(name, str) else None
     if cls is None or not isinstance(args, list) or not isinstance(facts, dict):
-        return RemoteError(str(type_name), str(text), str(trace))
+        return None
     try:
         is_builtin = cls.__module__ == "builtins"
         error: BaseException = builtin_base(cls).__new__(cls, *(args if is_builtin else ()))
     except (TypeError, ValueError, OverflowError):  # the class does not take these arguments
-        return RemoteError(str(type_name), str(text), str(trace))
+        return None
     if not is_builtin:
         error.args = tuple(args)
     for key, fact in list(facts.items())[:_FACTS_MAX]:
         if isinstance(key, str) and _is_fact(key, fact):
             vars(error)[key] = _address(fact) if key == "address" else fact
-    if trace:
-        error.add_note(f"On the other node:\n{trace}")
     return error
 
 
@@ -115,6 +148,7 @@ def _find(name: str) -> type[BaseException] | None:
     # Only classes that exist already: a peer must not cause an import.
     pending: list[type[BaseException]] = [HolonError, Exception]
     seen = set()
+    spellings, alike = set(other_spellings(name)), None
     while pending:
         cls = pending.pop()
         if cls in seen:
@@ -122,8 +156,10 @@ def _find(name: str) -> type[BaseException] | None:
         seen.add(cls)
         if _wire_name(cls) == name or name in former_names(cls):
             return cls
+        if _wire_name(cls) in spellings:
+            alike = cls
         pending.extend(cls.__subclasses__())
-    return None
+    return alike
 
 
 def _is_fact(key: str, value: Any) -> bool:

@@ -12,11 +12,11 @@ from holon_actors.cli.cluster_client import cluster_at, failure_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import on_option
-from holon_actors.cli.output.job_views import details_text, job_rows, log_text, trace_text
+from holon_actors.cli.output.job_views import details_text, job_rows, log_lines, trace_text
 from holon_actors.cli.output.progress import ProgressBar, progress_bar
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import render, terminal_width
-from holon_actors.distributed import Job, JobDetails, JobError
+from holon_actors.distributed import Job, JobDetails, JobError, LogLine
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.typed_values.to_json import dump_json
 
@@ -78,11 +78,19 @@ async def _list(cluster: JobApi, limit: int, as_json: bool) -> str:
 def _shown(verb: str, details: JobDetails, as_json: bool) -> str:
     match verb:
         case "logs":
-            return dump_json(details.log) if as_json else "\n".join(map(log_text, details.log))
+            return dump_json(_log_of(details)) if as_json else "\n".join(log_lines(details))
         case "trace":
             return dump_json(details.trace) if as_json else trace_text(details.trace)
         case _:
             return dump_json(details) if as_json else details_text(details)
+
+
+def _log_of(details: JobDetails) -> list[LogLine]:
+    """Return the log of a job. The traceback of a failed task is its last entry."""
+    if not details.traceback:
+        return details.log
+    at = details.info.finished_at or 0.0
+    return [*details.log, LogLine(at, "ERROR", "holon_actors", details.traceback)]
 
 
 async def _result(cluster: JobApi, job_id: str, as_json: bool) -> str:

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import Any
 
-from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.reporting import printable, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.distributed import JobDetails, JobInfo, JobTrace, LogLine
 
-__all__ = ["details_text", "job_rows", "log_text", "trace_text"]
+__all__ = ["details_text", "job_rows", "log_lines", "log_text", "trace_text"]
 
 _LOG_SHOWN = 10  # lines, with the details of a job
 
@@ -43,9 +43,17 @@ def details_text(details: JobDetails) -> str:
         ("took", None if job.finished_at is None else f"{_took_s(job)}s"),
         ("error", job.error or None),
     ]
-    return "\n".join(
-        [*_lines(lines), trace_text(details.trace), *map(log_text, details.log[-_LOG_SHOWN:])]
-    )
+    log = map(log_text, details.log[-_LOG_SHOWN:])
+    return "\n".join([*_lines(lines), trace_text(details.trace), *log, *_traceback(details)])
+
+
+def log_lines(details: JobDetails) -> list[str]:
+    """Return the lines that a job's tasks have logged, and the traceback if one has failed."""
+    return [*map(log_text, details.log), *_traceback(details)]
+
+
+def _traceback(details: JobDetails) -> list[str]:
+    return [visible(line) for line in details.traceback.splitlines()]
 
 
 def trace_text(trace: JobTrace) -> str:

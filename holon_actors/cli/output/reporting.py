@@ -15,7 +15,7 @@ import traceback
 import click
 
 from holon_actors.cli.errors import CommandMissing, FlowFailed
-from holon_actors.cli.exits import exit_code_of
+from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
 
@@ -39,7 +39,8 @@ def report(error: BaseException, settings: Settings) -> int:
     if settings.json:
         _write(_as_json(error, message, code))
     else:
-        _write(f"error: {message}")
+        is_hidden = not settings.debug and code == ExitCode.FAILED and _remote_traceback(error)
+        _write(f"error: {message}{' (--debug shows the traceback)' if is_hidden else ''}")
         if hint:
             _write(hint)
     return code
@@ -114,7 +115,19 @@ def _as_json(error: BaseException, message: str, code: int) -> str:
     # `FlowFailed` only says which flow it was.
     cause = error.error if isinstance(error, FlowFailed) else error
     content = {"type": type(cause).__name__, "message": message, "exit_code": int(code)}
+    if trace := _remote_traceback(error):
+        content["traceback"] = trace
     return json.dumps({"error": content}, ensure_ascii=False)
+
+
+def _remote_traceback(error: BaseException) -> str:
+    """Return the traceback of an error that a worker or node has raised, or ""."""
+    cause = error.error if isinstance(error, FlowFailed) else error
+    if not hasattr(cause, "__notes__"):
+        return ""
+    from holon_actors.actors.remote.error_codec import remote_traceback  # noqa: PLC0415  # slow
+
+    return remote_traceback(cause)
 
 
 def _write(line: str) -> None:

@@ -7,6 +7,7 @@ from heapq import nlargest
 from operator import attrgetter
 from typing import Any
 
+from holon_actors.actors.remote.error_codec import rebuild, remote_traceback
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import StoredJob
 from holon_actors.distributed.coordinator.running_job import RunningJob
@@ -54,7 +55,8 @@ class JobReports:
         if stored is None:
             return None
         trace = stored.trace or JobTrace(0.0, 0.0, 0.0, 0, [])
-        return JobDetails(_of_stored(stored), trace, stored.log)
+        traceback = "" if stored.error is None else remote_traceback(rebuild(stored.error))
+        return JobDetails(_of_stored(stored), trace, stored.log, traceback)
 
     def trace(self, job: RunningJob) -> JobTrace:
         """Return where the time of a job has gone until now."""
