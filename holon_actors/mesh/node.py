@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.kernel.address import check_name
@@ -19,11 +21,12 @@ from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
 from holon_actors.mesh.messages import Offers
-from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, NodeActor, current_node
+from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, Node, NodeActor, current_node
 from holon_actors.mesh.offers import offer_of
 from holon_actors.mesh.router import Router
 from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
+from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outside_waits import without_slot
 from holon_actors.serving import (
     Answer,
@@ -49,6 +52,9 @@ __all__ = ["MeshNode", "call"]
 WITHDRAW_S = 5.0
 
 _logger = logging.getLogger("holon_actors")
+
+# The nodes that are running, oldest first. Flows find theirs by the engine that they share.
+_running: WeakKeyDictionary[MeshNode, None] = WeakKeyDictionary()
 
 
 class MeshNode(FlowHost):
@@ -140,11 +146,12 @@ class MeshNode(FlowHost):
     async def _start(self) -> None:
         loop = self.system.loop  # the system listens from here on
         self.instance = self.instance or _instance_at(self.endpoint)
-        await self._start_engine()
+        await self._start_engine(served.flow for served in self._catalog)
         server = flow_server(
             self._catalog, self._engine, loop, rng=self.system.rng, store=self._store
         )
         self._begin(server)
+        _running[self] = None
         self._actor = self.system.spawn(NodeActor, server, self, name=ACTOR_NAME)
         if self._discovery is not None:
             await self._join(self._discovery)
@@ -168,10 +175,13 @@ class MeshNode(FlowHost):
             if self._actor is not None:
                 await give_last_notice(self._actor, Offers(self.name, self.instance, False))
         finally:  # also if the caller is cancelled meanwhile
+            _running.pop(self, None)
             if self._router is not None:
                 await self._router.stop()
-            await self._end_engine()
-            await self._release_system(self._actor)
+            try:
+                await self._end_engine()
+            finally:
+                await self._release_system(self._actor)
 
     async def _tell_end(self) -> None:
         self._tell()
@@ -216,7 +226,7 @@ class MeshNode(FlowHost):
             return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(calling, loop))
         own = service.removeprefix(f"{self.name}/")
         # Routers send nothing to a node that drains, and flows under way have to end.
-        stays = not self.ready and current_node.get() is self and own in self._catalog.names
+        stays = not self.ready and _node_of_flow() is self and own in self._catalog.names
         if self._router is not None and not stays:
             return await without_slot(self._router.call(service, data, **options))
         if self._server is None or own not in self._catalog.names:
@@ -245,7 +255,7 @@ class MeshNode(FlowHost):
             idempotency_key=idempotency_key,
             trace=current_trace.get(),
             context=dict(current_context()),
-            nested=current_node.get() is self,
+            nested=_node_of_flow() is self,
         )
         token = current_node.set(self)  # of the flow that begins
         try:
@@ -303,15 +313,44 @@ def _instance_at(endpoint: str) -> str:
 
 
 async def call(service: str, data: Any = None, **options: Any) -> Any:
-    """Call a service from a flow that a node serves, through that node. See `Router.call`.
+    """Call a service from a flow, through the node that shares the flow's engine. It does not
+    matter how the flow was called. See `Router.call`.
 
     A node without `discovery` finds only its own flows. Raises `ConfigError` if such a node does
-    not have the flow, or if the caller is not a flow that a node serves.
+    not have the flow, if the engine has no running node, and in a worker process.
     """
-    node = current_node.get()
+    node = _node_of_flow()
     if node is None:
-        raise ConfigError("mesh.call(...) works only in a flow that a node serves; use a Router")
+        raise ConfigError(f"mesh.call({service!r}) {_why_no_node()}")
     return await node.call(service, data, **options)
+
+
+def _node_of_flow() -> Node | None:
+    """Return the node of the running flow. Of several on its engine, that is the one that took the
+    call, or else the oldest.
+    """
+    called = current_node.get()
+    execution = current_execution.get()
+    if execution is None:
+        return called
+    if isinstance(called, MeshNode) and called._engine._workload is execution.host:
+        return called
+    nodes = (reference() for reference in _running.keyrefs())  # a copy, as threads call this
+    return next((n for n in nodes if n and n._engine._workload is execution.host), called)
+
+
+def _why_no_node() -> str:
+    if any("holon_actors.runtime._worker_main" in word for word in sys.orig_argv):
+        return (
+            'does not work with isolation="process", because the node is in another process: make'
+            ' the call in a stage without it, or use isolation="thread"'
+        )
+    if current_execution.get() is None:
+        return "works only in a flow that runs on the engine of a MeshNode: use a Router here"
+    return (
+        "needs a running MeshNode on the flow's engine: pass the same engine= to a MeshNode, add"
+        " --mesh to `holon serve`, or use a Router"
+    )
 
 
 async def pass_on(caller: Caller, call: Call) -> Any:

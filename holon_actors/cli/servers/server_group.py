@@ -79,7 +79,8 @@ class ServerGroup(Lifecycle):
         """Start the engine, and then the servers."""
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self._engine)
-            for server in self._servers:
+            # A mesh node starts first and stops last, as the calls of the others may need it.
+            for server in sorted(self._servers, key=lambda each: not isinstance(each, MeshNode)):
                 await stack.enter_async_context(server)
             self._stack = stack.pop_all()
 
