@@ -37,6 +37,7 @@ nav:
       - Tutorial: tutorial.md
       - Flows: flows.md
       - Engine: engine.md
+      - Resources: resources.md
       - Actors: actors.md
       - Migration: migration.md
   - Build:

@@ -27,6 +27,7 @@ PACKAGES = {
     "holon_raft_restart": "holon_actors",
     "pysyncobj_raft": "pysyncobj",
     "dask_tasks": "distributed",
+    "search_model": "onnxruntime",
 }
 PROGRAMS = {"beam": ("erl", "erlc")}
 

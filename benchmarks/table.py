@@ -5,6 +5,7 @@ Sizes differ, so that measurements last about as long; values are rates or per-i
 
 from benchmarks.network_works import NETWORK_WORKS
 from benchmarks.observed_works import OBSERVED_WORKS
+from benchmarks.stage_works import STAGE_WORKS
 from benchmarks.units import (
     GIGABYTES_PER_S,
     KIB,
@@ -397,4 +398,5 @@ WORKS: tuple[Work, ...] = (
     ),
     *NETWORK_WORKS,
     *OBSERVED_WORKS,
+    *STAGE_WORKS,
 )

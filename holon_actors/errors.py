@@ -11,7 +11,15 @@ from typing import Any
 from holon_actors.util.wire_names import wire_named
 
 # `RaftError` and `OutcomeUnknown` are public in `consensus`. They are here as `serving` needs them.
-__all__ = ["ConfigError", "HolonError", "LockLost", "MissingExtra", "ResultNotJson"]
+__all__ = [
+    "ConfigError",
+    "HolonError",
+    "LockLost",
+    "MissingExtra",
+    "Rejected",
+    "ResultNotJson",
+    "Unauthenticated",
+]
 
 # The module that is public for these errors, and that pickles name.
 _RAFT_ERRORS = "holon_actors.distributed.consensus.errors"
@@ -71,6 +79,18 @@ class ResultNotJson(HolonError, TypeError):
         super().__init__(f"the result is not JSON at {path}: {reason}")
         self.path = path
         self.reason = reason
+
+
+@wire_named("holon.Rejected")
+class Rejected(HolonError):
+    """Base class of the errors with which a flow rejects a call, for a reason that is meant for the
+    caller.
+    """
+
+
+@wire_named("holon.Unauthenticated")
+class Unauthenticated(Rejected):
+    """The call has no authenticated caller. `current_call().caller` raises it."""
 
 
 @wire_named("holon.LockLost")

@@ -13,7 +13,7 @@ import random
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from holon_actors.actors._platform import Platform, platform_of
+from holon_actors.actors._platform import Platform, RealPlatform, platform_of
 from holon_actors.actors._shutdown import ShutdownReport, begin_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
 from holon_actors.actors.kernel import _lifecycle, _spawn
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
     from holon_actors.actors.remote.peer import Peer
 
-__all__ = ["ActorSystem", "ShutdownReport"]
+__all__ = ["ActorSystem", "ShutdownReport", "is_simulated"]
 
 T = TypeVar("T")
 N = TypeVar("N", int, float)
@@ -57,6 +57,11 @@ _UIDS_PER_INCARNATION_BITS = 20
 
 class _Guardian(Actor):
     """The parent of the top-level actors, or of the system's own actors. It handles no messages."""
+
+
+def is_simulated(loop: asyncio.AbstractEventLoop) -> bool:
+    """Return whether an event loop is that of a simulation, which has no threads or processes."""
+    return not isinstance(platform_of(loop), RealPlatform)
 
 
 class ActorSystem(SystemBase):

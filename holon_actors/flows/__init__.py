@@ -82,6 +82,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         FlowOutputError as FlowOutputError,
         FlowTimeout as FlowTimeout,
         NotAFlow as NotAFlow,
+        ResourceError as ResourceError,
         failure_path as failure_path,
     )
     from holon_actors.flows.graph import (
@@ -111,6 +112,16 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         Probe as Probe,
         active_probe as active_probe,
         probing as probing,
+    )
+    from holon_actors.flows.resources import (
+        Resource as Resource,
+        needs as needs,
+        resource as resource,
+    )
+    from holon_actors.flows.running import (
+        CallInfo as CallInfo,
+        as_caller as as_caller,
+        current_call as current_call,
     )
     from holon_actors.flows.results import (
         Err as Err,

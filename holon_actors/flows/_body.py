@@ -9,12 +9,13 @@ awaitable.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
+    from holon_actors.flows.resources import Resource
 
 SyncCall = Callable[[Any], Any]
 AsyncCall = Callable[[Any], Coroutine[Any, Any, Any]]
@@ -36,6 +37,9 @@ class Wiring(Generic[C_co]):
 
     label: str  # the flow's name in errors and paths
     calls: Sequence[C_co]  # the callables of the parts, in order
+    # On an engine, if parts of a sync body run concurrently. It takes the work, each piece with the
+    # index of its part, and returns or raises what running the pieces in order would.
+    together: Callable[[Iterable[tuple[int, Callable[[], Any]]]], list[Any]] | None = None
 
 
 @dataclass(frozen=True, eq=False)
@@ -51,6 +55,25 @@ class Body:
     entry: ClassVar[int | None] = None
     # Index of the part whose result is the result of the whole, if there is such a part.
     outcome: ClassVar[int | None] = None
+    # False for a piece of a pipe, which probes do not see: its stages are those of the pipe.
+    is_node: ClassVar[bool] = True
+
+    @property
+    def stays_in_engine(self) -> bool:
+        """True if the combinator does not follow its parts to a process or to another event loop:
+        it has state that calls share, runs its parts concurrently, or has to stop them.
+        """
+        return False
+
+    @property
+    def needs(self) -> Mapping[str, Resource[Any]]:
+        """The resources that the body itself receives, by parameter."""
+        return {}
+
+    @property
+    def one_call(self) -> Flow[Any, Any] | None:
+        """A flow with the types of a call, if they are derived from those of a part."""
+        return None
 
     @property
     def parts(self) -> tuple[Part, ...]:

@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from functools import cached_property, partial
-from inspect import iscoroutinefunction
+from inspect import (
+    Parameter,
+    isasyncgenfunction,
+    iscoroutinefunction,
+    isgeneratorfunction,
+    signature,
+)
 from types import CoroutineType
 from typing import Any, ClassVar
 
@@ -13,6 +19,7 @@ from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring
 from holon_actors.flows._naming import find_importable, undecorated
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, read_parameters
+from holon_actors.flows.resources import Resource, check_sync_needs, needs_of
 from holon_actors.interprocess.module_places import portable
 
 
@@ -36,7 +43,42 @@ class FunctionBody(Body):
     @cached_property
     def parameters(self) -> Parameters:
         """The parameters of the function, as the input rule needs them."""
-        return read_parameters(self.function)
+        return read_parameters(self.function, self.needs)
+
+    @cached_property
+    def needs(self) -> dict[str, Resource[Any]]:
+        """The resources that the function receives, by parameter. Raises `ConfigError`."""
+        if isinstance(getattr(_unbound(self.function), "body", None), Body):
+            return {}  # a flow inside a `partial` gets them by itself
+        found = needs_of(self.function)
+        if found and not self.is_async and not self.is_async_generator:
+            check_sync_needs(f"function {getattr(self.function, '__name__', '')!r}", found)
+        return found
+
+    @property
+    def is_generator(self) -> bool:
+        """True for a generator function, sync or async."""
+        return isgeneratorfunction(self.function) or self.is_async_generator
+
+    @property
+    def is_async_generator(self) -> bool:
+        """True for an async generator function."""
+        return isasyncgenfunction(self.function)
+
+    @property
+    def inputs_before_resources(self) -> int | None:
+        """The position of the first parameter with a resource, or None if all are keyword-only."""
+        seen = signature(self.function).parameters.values()
+        positional = [p.name for p in seen if p.kind < Parameter.VAR_POSITIONAL]
+        return next((at for at, name in enumerate(positional) if name in self.needs), None)
+
+    def callable_as(self, label: str) -> Callable[..., Any]:
+        """Return the function, as one that gets its resources by itself."""
+        if not self.needs:
+            return self.function
+        from holon_actors.flows._injection import injecting  # noqa: PLC0415  # few flows need it
+
+        return injecting(self, label)
 
     @property
     def wrapped_function(self) -> Callable[..., Any]:
@@ -55,7 +97,7 @@ class FunctionBody(Body):
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label
         if self._takes_one_positional:
-            return _sync_of_one(self.function, label)
+            return _sync_of_one(self.callable_as(label), label)
         invoke = self._invoker(label)
 
         def run(value: Any) -> Any:
@@ -76,7 +118,7 @@ class FunctionBody(Body):
 
     def _invoker(self, label: str) -> Callable[[Any], Any]:
         """Return the function as a callable of one input, with short cuts for common inputs."""
-        function, parameters = self.function, self.parameters
+        function, parameters = self.callable_as(label), self.parameters
         if self._takes_one_positional:
 
             def invoke_one(value: Any) -> Any:

@@ -7,27 +7,50 @@ the run is cancelled too.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
+from contextvars import Context as VariableContext
+from contextvars import ContextVar
+from dataclasses import replace
 from threading import Lock
 from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
+from holon_actors.flows.context import Context, context_variable
+from holon_actors.flows.errors import failure_path, set_failure_path
+from holon_actors.flows.resource_set import current_resources
+from holon_actors.flows.running import current_caller, current_execution
+from holon_actors.trace_context import current_trace
+
 S = TypeVar("S")
+_UNSET: Any = object()
 
 
 class SharedRun:
-    """A run of a coroutine, for any number of waiting callers."""
+    """A task, for any number of waiting callers."""
 
-    __slots__ = ("_abandoned", "_task", "_waiting")
+    __slots__ = ("_abandoned", "_path", "_task", "_waiting")
 
-    def __init__(self, run: Coroutine[Any, Any, Any], abandoned: Callable[[], None]) -> None:
-        self._task = asyncio.get_running_loop().create_task(run)
-        self._task.add_done_callback(_retrieve)
+    def __init__(self, task: asyncio.Task[Any], abandoned: Callable[[], None]) -> None:
+        self._task = task
+        self._task.add_done_callback(self._on_done)
         self._abandoned = abandoned
         self._waiting = 0
+        self._path: str | None = None  # of the error, before any caller has added to it
 
     async def wait(self) -> Any:
-        """Wait for the run. Returns its result or raises its error."""
+        """Wait for the run. Returns its result or raises its error. On an engine the caller holds
+        no slot meanwhile, as the run has one of its own.
+        """
+        execution = current_execution.get()
+        try:
+            if execution is None:
+                return await self._wait()
+            return await execution.host.shared_runs.wait(execution, self._wait())
+        except Exception as error:
+            set_failure_path(error, self._path)  # all callers get this one object
+            raise
+
+    async def _wait(self) -> Any:
         self._waiting += 1
         try:
             return await asyncio.shield(self._task)
@@ -40,11 +63,87 @@ class SharedRun:
                 self._task.cancel()
                 await asyncio.wait([self._task])
 
+    def _on_done(self, task: asyncio.Task[Any]) -> None:
+        # This also marks the error as retrieved: there may be no caller left.
+        error = None if task.cancelled() else task.exception()
+        self._path = None if error is None else failure_path(error)
 
-def _retrieve(task: asyncio.Task[Any]) -> None:
-    """Mark the error as retrieved. The waiting callers get it, but there may be none left."""
-    if not task.cancelled():
-        task.exception()
+
+def start_for(
+    callers: Sequence[VariableContext],
+    work: Callable[[], Coroutine[Any, Any, Any]],
+    *,
+    open_ended: bool = False,
+) -> asyncio.Task[Any]:
+    """Start `work` on behalf of callers, given by their context variables. It sees only what all of
+    them agree on, and has the latest of their deadlines. If more callers may join, it is
+    `open_ended` and has none; it is cancelled when the last one leaves.
+    """
+    context = _agreed_variables(callers)
+    executions = [caller.get(current_execution) for caller in callers]
+    return asyncio.get_running_loop().create_task(
+        _run(work, executions, open_ended), context=context
+    )
+
+
+async def _run(
+    work: Callable[[], Coroutine[Any, Any, Any]], executions: list[Any], open_ended: bool
+) -> Any:
+    first = next((each for each in executions if each is not None), None)
+    if first is not None:
+        return await first.host.shared_runs.run(first, work, executions, open_ended=open_ended)
+    resources = current_resources()
+    if resources is None:
+        return await work()
+    resources.retain()  # they are those of a direct call, which may end before this run
+    try:
+        return await work()
+    finally:
+        await resources.close_async()
+
+
+def _agreed_variables(callers: Sequence[VariableContext]) -> VariableContext:
+    first, *others = callers
+    if not others:
+        return first.copy()
+    agreed = VariableContext()
+    for variable, value in first.items():
+        theirs = [other.get(variable, _UNSET) for other in others]
+        if variable is context_variable:
+            value = _agreed_values(value, theirs)
+        elif variable is current_trace and value is not None:
+            if any(getattr(each, "baggage", "") != value.baggage for each in theirs):
+                value = replace(value, baggage="")
+        elif not _is_plumbing(variable) and not all(_same(value, each) for each in theirs):
+            continue
+        agreed.run(variable.set, value)
+    return agreed
+
+
+def _is_plumbing(variable: ContextVar[Any]) -> bool:
+    """Return True for Holon's own variables that say where a run takes place and is traced. The run
+    takes them from its first caller.
+    """
+    return variable.name.startswith("holon_") and variable is not current_caller
+
+
+def _agreed_values(own: Context, others: list[Any]) -> Context:
+    if any(each is _UNSET for each in others):
+        return Context({})
+    return Context(
+        {
+            name: value
+            for name, value in own.items()
+            if all(_same(value, each.get(name, _UNSET)) for each in others)
+        }
+    )
+
+
+def _same(one: Any, other: Any) -> bool:
+    try:
+        return one is other or (type(one) is type(other) and (one == other) is True)
+    except Exception:  # noqa: BLE001  # a comparison of the user's
+        return False
 
 
 class Slot(Generic[S]):

@@ -50,7 +50,7 @@ class SystemClock:
         return (int.from_bytes(os.urandom(7), "big") >> 3) / (1 << 53)
 
 
-_ambient: ContextVar[FlowClock] = ContextVar("holon_flow_clock", default=SystemClock())  # noqa: B039
+ambient_clock: ContextVar[FlowClock] = ContextVar("holon_flow_clock", default=SystemClock())  # noqa: B039
 
 
 # The time limits around the running code, outermost first. None, unless a debugger wants to know
@@ -60,14 +60,14 @@ time_limits: ContextVar[tuple[Timeout, ...] | None] = ContextVar("holon_time_lim
 
 def current_clock() -> FlowClock:
     """Return the clock of the current context."""
-    return _ambient.get()
+    return ambient_clock.get()
 
 
 @contextmanager
 def using_clock(clock: FlowClock) -> Iterator[FlowClock]:
     """Use `clock` within the block, also in threads and tasks that copy its context."""
-    token = _ambient.set(clock)
+    token = ambient_clock.set(clock)
     try:
         yield clock
     finally:
-        _ambient.reset(token)
+        ambient_clock.reset(token)

@@ -58,15 +58,15 @@ class Context(Mapping[str, Any]):
         Nested contexts are merged: values of the outer context stay visible, unless this context
         replaces them.
         """
-        merged = Context({**_current.get(), **self._values})
-        token = _current.set(merged)
+        merged = Context({**context_variable.get(), **self._values})
+        token = context_variable.set(merged)
         try:
             yield merged
         finally:
-            _current.reset(token)
+            context_variable.reset(token)
 
 
-_current: ContextVar[Context] = ContextVar("holon_context", default=Context({}))  # noqa: B039
+context_variable: ContextVar[Context] = ContextVar("holon_context", default=Context({}))  # noqa: B039
 
 
 def context(**values: Any) -> Context:
@@ -76,4 +76,4 @@ def context(**values: Any) -> Context:
 
 def current_context() -> Context:
     """Return the context of the running code; it is empty if none is active."""
-    return _current.get()
+    return context_variable.get()

@@ -35,6 +35,7 @@ class FlowOptions(TypedDict, total=False):
     version: str | None
     pure: bool
     isolation: Isolation
+    max_concurrency: int | None
     idempotent: bool
     on_error: Callable[..., Any] | None
 
@@ -111,6 +112,9 @@ def flow(fn: Any = None, **options: Any) -> Any:
         tags, version: labels for tools, and the version by which servers and routers select it.
         pure: True if equal inputs give equal outputs, without side effects.
         isolation: where an engine runs the flow: "inline", "loop", "thread", "process" or "auto".
+            The flow keeps it as a stage of a composition.
+        max_concurrency: how many calls of the flow may run at once on one engine, alone or as a
+            stage. With process isolation, at most this many processes run it.
         idempotent: True if running the flow twice does no harm. False if Holon must not retry the
             flow automatically after its worker or node is lost. If unset, Holon may retry it.
         on_error: a flow or function that receives an error of the function and returns the result

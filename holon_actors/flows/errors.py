@@ -55,6 +55,21 @@ class FlowTimeout(HolonError, TimeoutError):
         super().__init__(f"flow {flow!r} took longer than {seconds:g} s")
 
 
+@wire_named("holon.ResourceError")
+class ResourceError(HolonError, RuntimeError):
+    """A resource failed to open or to close, or its generator did not yield exactly once.
+
+    Attributes: `flow` and `resource` (their names) and `reason`. `__cause__` is the exception that
+    the resource raised.
+    """
+
+    def __init__(self, flow: str, resource: str, reason: str) -> None:
+        self.flow = flow
+        self.resource = resource
+        self.reason = reason
+        super().__init__(f"flow {flow!r}, resource {resource!r}: {reason}")
+
+
 @wire_named("holon_actors.flows.errors.NotAFlow")
 class NotAFlow(HolonError, TypeError):
     """An object that is neither a flow nor callable was given where a flow is needed."""
@@ -69,7 +84,7 @@ def failure_path(error: BaseException) -> str | None:
     return path if isinstance(path, str) else None
 
 
-def set_failure_path(error: BaseException, path: str) -> None:
+def set_failure_path(error: BaseException, path: str | None) -> None:
     """Record `path` on `error`. Bypasses `__setattr__`, which frozen errors reject."""
     error.__dict__[_PATH_KEY] = path
 

@@ -19,13 +19,14 @@ from collections.abc import Callable, Coroutine, Iterable
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, ParamSpec, Self, TypeVar, overload
 
-from holon_actors.flows import _fluent, _run
+from holon_actors.flows import _fluent, wiring
 from holon_actors.flows._body import Body
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._naming import find_importable, importable
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import active_probe
+from holon_actors.flows.stages import NO_SETTINGS, Limit, Settings
 from holon_actors.interprocess.module_places import portable
 
 if TYPE_CHECKING:
@@ -38,6 +39,7 @@ In = TypeVar("In", contravariant=True)  # noqa: PLC0105  the names of the docs
 Out = TypeVar("Out", covariant=True)  # noqa: PLC0105
 P = ParamSpec("P")
 Next = TypeVar("Next")
+Item = TypeVar("Item")
 Awaited = Coroutine[Any, Any, Next]
 
 
@@ -52,14 +54,20 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     _direct: Callable[..., Any] | None  # the function, if the flow is a single function
     label: str  # the name in paths and graphs
     given_meta: FlowMeta | None  # None if derived from the parts
+    settings: Settings  # those that the user has given to this flow itself
 
-    def __init__(self, body: Body, meta: FlowMeta | None = None) -> None:
+    def __init__(
+        self, body: Body, meta: FlowMeta | None = None, settings: Settings | None = None
+    ) -> None:
         facts = self.__dict__
+        if settings is None and meta is not None:
+            settings = Settings(meta.isolation, Limit.of(meta.max_concurrency))
+        facts["settings"] = settings or NO_SETTINGS
         facts["body"] = body
         facts["given_meta"] = meta
         facts["is_async"] = body.is_async
         facts["label"] = (meta.name if meta is not None else body.kind).replace("/", "_")
-        facts["_direct"] = body.function if isinstance(body, FunctionBody) else None
+        facts["_direct"] = body.callable_as(self.label) if isinstance(body, FunctionBody) else None
         if body.wrapped_function is not None:
             facts.update(_function_attributes(body.wrapped_function))
 
@@ -98,16 +106,16 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     @cached_property
     def compiled(self) -> Callable[[Any], Any]:
         """`apply` without the setup of a top-level call. Enclosing flows call this."""
-        return _run.compile_plain(self)
+        return wiring.compile_plain(self)
 
     @cached_property
     def _root(self) -> Callable[[Any], Any]:
-        root: Callable[[Any], Any] = _run.rooted(self.compiled, self)
+        root: Callable[[Any], Any] = wiring.rooted(self.compiled, self)
         return root
 
     @cached_property
     def _traced_root(self) -> Callable[[Any], Any]:
-        root: Callable[[Any], Any] = _run.rooted(_run.compile_traced(self, self.label), self)
+        root: Callable[[Any], Any] = wiring.rooted(wiring.compile_traced(self, self.label), self)
         return root
 
     @cached_property
@@ -143,7 +151,12 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         """
         from holon_actors.flows.decorator import changed_meta  # noqa: PLC0415
 
-        return type(self)(self.body, changed_meta(self.meta, changes))
+        meta, (isolation, limit) = changed_meta(self.meta, changes), self.settings
+        if "isolation" in changes:
+            isolation = meta.isolation
+        if "max_concurrency" in changes:
+            limit = Limit.of(meta.max_concurrency)
+        return type(self)(self.body, meta, Settings(isolation, limit))
 
     if TYPE_CHECKING:
 
@@ -187,7 +200,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         where = _importable_name(self)
         if where is not None:
             return importable, portable(*where)
-        return type(self), (self.body, self.given_meta)
+        return type(self), (self.body, self.given_meta, self.settings)
 
 
 class SyncFlow(Flow[In, Out]):
@@ -226,6 +239,9 @@ class SyncFlow(Flow[In, Out]):
         def result(self) -> SyncFlow[In, Ok[Out] | Err]: ...
         def maybe(self) -> SyncFlow[In | None, Out | None]: ...
         def merge(self) -> SyncFlow[Any, Out]: ...
+        def batch(
+            self: Flow[list[Item], list[Next]], size: int, delay: float
+        ) -> AsyncFlow[Item, Next]: ...
         def debounce(self, seconds: float) -> AsyncFlow[In, Out]: ...
         def throttle(self, seconds: float) -> AsyncFlow[In, Out]: ...
 
@@ -258,6 +274,9 @@ class AsyncFlow(Flow[In, Out]):
         def result(self) -> AsyncFlow[In, Ok[Out] | Err]: ...
         def maybe(self) -> AsyncFlow[In | None, Out | None]: ...
         def merge(self) -> AsyncFlow[Any, Out]: ...
+        def batch(
+            self: Flow[list[Item], list[Next]], size: int, delay: float
+        ) -> AsyncFlow[Item, Next]: ...
         def debounce(self, seconds: float) -> AsyncFlow[In, Out]: ...
         def throttle(self, seconds: float) -> AsyncFlow[In, Out]: ...
 
@@ -325,11 +344,11 @@ class AsyncFunction(AsyncFlow[In, Out], Generic[P, In, Out]):
 AnyFlow = Flow[Any, Any]
 
 
-def build(body: Body, meta: FlowMeta | None = None) -> Any:
+def build(body: Body, meta: FlowMeta | None = None, settings: Settings | None = None) -> Any:
     """Return a flow with this body, in the class that fits."""
     if isinstance(body, FunctionBody):
-        return (AsyncFunction if body.is_async else SyncFunction)(body, meta)
-    return (AsyncFlow if body.is_async else SyncFlow)(body, meta)
+        return (AsyncFunction if body.is_async else SyncFunction)(body, meta, settings)
+    return (AsyncFlow if body.is_async else SyncFlow)(body, meta, settings)
 
 
 def _function_attributes(function: Callable[..., Any]) -> dict[str, Any]:

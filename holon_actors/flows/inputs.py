@@ -7,6 +7,8 @@ The rule is the same for engines, the command line and the stages of a pipe. A f
   arguments; any other value becomes the first argument, if the other parameters have defaults;
 - no parameters ignores the input.
 
+A parameter that receives a resource is no input, and the rule does not see it.
+
 Keyword-only parameters with a default are settings, not inputs: they are not counted, though a dict
 may contain them if there are several parameters. `*args` counts as several parameters. Built-in
 functions that need at most one argument, such as `sum` and `str.split`, count as having one
@@ -17,8 +19,8 @@ This module does not check types; `schema` does.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, replace
 from functools import cached_property
 from inspect import Signature, isfunction, ismethod, isroutine, signature
 from typing import Any, Literal
@@ -64,6 +66,7 @@ class Parameters:
     keyword_only: frozenset[str] = frozenset()
     rest: str | None = None  # the name of *args
     keywords: str | None = None  # the name of **kwargs
+    resources: frozenset[str] = frozenset()  # the parameters that are left out, as no input
 
     @property
     def takes_rest(self) -> bool:
@@ -109,15 +112,24 @@ class Parameters:
 AS_IT_IS = Parameters(("value",), frozenset({"value"}), frozenset({"value"}))
 
 
-def read_parameters(function: Callable[..., Any]) -> Parameters:
+def read_parameters(function: Callable[..., Any], resources: Collection[str] = ()) -> Parameters:
     """Return the parameters of `function`, or `AS_IT_IS` if it has no readable signature."""
     try:
-        found = parameters_of(signature(function))
+        found = parameters_of(without(signature(function), resources))
     except (TypeError, ValueError):
         return AS_IT_IS
+    if resources:
+        return replace(found, resources=frozenset(resources))
     built_in = isroutine(function) and not (isfunction(function) or ismethod(function))
     takes_some = found.positional or found.takes_rest
     return AS_IT_IS if built_in and takes_some and len(found.required) <= 1 else found
+
+
+def without(seen: Signature, names: Collection[str]) -> Signature:
+    """Return a signature without the parameters that have these names."""
+    if not names:
+        return seen
+    return seen.replace(parameters=[p for p in seen.parameters.values() if p.name not in names])
 
 
 def parameters_of(seen: Signature) -> Parameters:
@@ -193,7 +205,7 @@ def _bind_keywords(name: str, parameters: Parameters, values: Mapping[Any, Any])
     for key in values:
         if not isinstance(key, str):
             raise FlowInputError(name, None, f"keyword names must be strings, got {key!r}")
-        if key not in known and not parameters.takes_any_keyword:
+        if key in parameters.resources or (key not in known and not parameters.takes_any_keyword):
             wanted = ", ".join(sorted(known))
             raise FlowInputError(name, key, f"no such parameter; valid parameters: {wanted}")
     missing = _missing(parameters, values)

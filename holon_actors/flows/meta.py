@@ -35,6 +35,8 @@ class FlowMeta:
     # Never run the flow again by itself, for instance after the loss of its worker or node.
     # `flow(idempotent=False)` says so too.
     at_most_once: bool = False
+    # How many calls of the flow may run at once on one engine. None for no limit.
+    max_concurrency: int | None = None
 
     def __post_init__(self) -> None:
         for fact, (fits, wanted) in _FACTS.items():
@@ -48,6 +50,10 @@ def _are_strings(values: object) -> bool:
     if isinstance(values, str) or not isinstance(values, Sequence):
         return False
     return all(isinstance(value, str) for value in values)
+
+
+def _is_limit(value: object) -> bool:
+    return value is None or (type(value) is int and value >= 1)
 
 
 def _is_bool(value: object) -> bool:
@@ -64,4 +70,5 @@ _FACTS: dict[str, tuple[Callable[[Any], bool], str]] = {
     "isolation": (lambda value: value in ISOLATIONS, f"one of {', '.join(ISOLATIONS)}"),
     "idempotent": (_is_bool, "True or False"),
     "at_most_once": (_is_bool, "True or False"),
+    "max_concurrency": (_is_limit, "an integer of at least 1"),
 }

@@ -16,7 +16,7 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
+from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, without
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
 from holon_actors.typed_values.hints import hints_of
@@ -74,7 +74,10 @@ def _coercer(flow: Flow[Any, Any], external: bool) -> Check:
     checks = {
         key: check_of(hint, keep_undeclared=not external)
         for key, hint in hints_of(entry.body.function).items()
-        if key != "return" and hint is not Any and hint is not object
+        if key != "return"
+        and key not in entry.body.needs
+        and hint is not Any
+        and hint is not object
     }
     match parameters.shape:
         case "one" if parameters.positional:
@@ -142,7 +145,7 @@ def _one(name: str, parameter: str, checks: Mapping[str, Check]) -> Check:
         try:
             return check(value)
         except ValueError as error:
-            raise _misfit(name, parameter, error) from error
+            raise invalid_input(name, parameter, error) from error
 
     return coerce
 
@@ -174,7 +177,7 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
             for at, item in kwargs.items():
                 named[at] = of_keyword.get(at, of_others)(item)
         except ValueError as error:
-            raise _misfit(name, _parameter_at(parameters, at), error) from error
+            raise invalid_input(name, _parameter_at(parameters, at), error) from error
         return CallArguments(tuple(fitting), named)
 
     return coerce
@@ -192,7 +195,8 @@ def _parameter_at(parameters: Parameters, at: int | str) -> str:
     return parameters.positional[at] if at < known else f"*{parameters.rest}[{at - known}]"
 
 
-def _misfit(name: str, parameter: str, error: ValueError) -> FlowInputError:
+def invalid_input(name: str, parameter: str, error: ValueError) -> FlowInputError:
+    """Return the error for a parameter of a flow whose value a check has rejected."""
     details: Any = getattr(error, "errors", None)
     if details is None:
         return FlowInputError(name, parameter, str(error))
@@ -203,13 +207,17 @@ def _misfit(name: str, parameter: str, error: ValueError) -> FlowInputError:
     return FlowInputError(name, parameter, f"{where}{' ' * bool(where)}{first['msg']}, got {shown}")
 
 
-def input_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
-    """Return the JSON Schema of the input of `apply`."""
-    body = entry_of(flow).body
+def input_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str, Any]:
+    """Return the JSON Schema of the input of `apply`. Without `batch_items`, a `batch` takes
+    anything.
+    """
+    body = entry_of(flow, batch_items=batch_items).body
     if isinstance(body, MapBody | FilterBody):
-        return {"type": "array", "items": input_schema(body.parts[0].flow)}
+        return {"type": "array", "items": input_schema(body.parts[0].flow, batch_items=batch_items)}
     if isinstance(body, ParallelBody):
-        return _common_schema([input_schema(branch) for branch in body.branches])
+        return _common_schema(
+            [input_schema(branch, batch_items=batch_items) for branch in body.branches]
+        )
     if not isinstance(body, FunctionBody) or body.parameters.shape == "none":
         return {}
     hints = hints_of(body.function)
@@ -227,7 +235,7 @@ def _common_schema(branches: list[dict[str, Any]]) -> dict[str, Any]:
 def _object_schema(body: FunctionBody, hints: Mapping[str, Any]) -> dict[str, Any]:
     properties: dict[str, Any] = {}
     try:
-        seen = signature(body.function).parameters.values()
+        seen = without(signature(body.function), body.needs).parameters.values()
     except (TypeError, ValueError):
         return {}
     for parameter in seen:
@@ -243,15 +251,15 @@ def _object_schema(body: FunctionBody, hints: Mapping[str, Any]) -> dict[str, An
     }
 
 
-def output_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
-    """Return the JSON Schema of the result."""
-    body = outcome_of(flow).body
+def output_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str, Any]:
+    """Return the JSON Schema of the result. Without `batch_items`, a `batch` returns anything."""
+    body = outcome_of(flow, batch_items=batch_items).body
     if isinstance(body, FunctionBody):
         return _schema_of(hints_of(body.function).get("return", Any), is_result=True)
     if isinstance(body, MapBody):
-        return {"type": "array", "items": output_schema(body.flow)}
+        return {"type": "array", "items": output_schema(body.flow, batch_items=batch_items)}
     if isinstance(body, ParallelBody):
-        return _branches_schema(body)
+        return _branches_schema(body, batch_items)
     return {}
 
 
@@ -264,8 +272,8 @@ def item_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
     return _schema_of(items[0], is_result=True) if items else {}
 
 
-def _branches_schema(body: ParallelBody) -> dict[str, Any]:
-    each = [output_schema(branch) for branch in body.branches]
+def _branches_schema(body: ParallelBody, batch_items: bool) -> dict[str, Any]:
+    each = [output_schema(branch, batch_items=batch_items) for branch in body.branches]
     if body.names is None:
         return {"type": "array", "prefixItems": each, "minItems": len(each), "maxItems": len(each)}
     properties = dict(zip(body.names, each, strict=True))

@@ -4,11 +4,13 @@ them.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from inspect import Parameter, Signature, signature
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._signature_text import signature_text
+from holon_actors.flows.inputs import without
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -16,18 +18,28 @@ if TYPE_CHECKING:
 _REPR_LIMIT = 100
 
 
-def entry_of(flow: Flow[Any, Any]) -> Flow[Any, Any]:
-    """Return the innermost flow that receives the whole input unchanged."""
+def entry_of(flow: Flow[Any, Any], *, batch_items: bool = True) -> Flow[Any, Any]:
+    """Return the innermost flow that receives the whole input unchanged. For a `batch` that is a
+    flow with the types of one item or, without `batch_items`, the batch itself.
+    """
     while flow.body.entry is not None:
         flow = flow.body.parts[flow.body.entry].flow
-    return flow
+    return (flow.body.one_call if batch_items else None) or flow
 
 
-def outcome_of(flow: Flow[Any, Any]) -> Flow[Any, Any]:
+def outcome_of(flow: Flow[Any, Any], *, batch_items: bool = True) -> Flow[Any, Any]:
     """Return the innermost flow whose result is the result of the whole."""
     while flow.body.outcome is not None:
         flow = flow.body.parts[flow.body.outcome].flow
-    return flow
+    return (flow.body.one_call if batch_items else None) or flow
+
+
+def outcome_chain(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
+    """Yield the flow, and each flow within it whose result is the result of the whole."""
+    yield flow
+    while flow.body.outcome is not None:
+        flow = flow.body.parts[flow.body.outcome].flow
+        yield flow
 
 
 def signature_of(flow: Flow[Any, Any]) -> Signature:
@@ -48,11 +60,11 @@ def function_signature(body: FunctionBody) -> Signature:
     Annotations that were written as text are resolved if possible.
     """
     try:
-        return signature(body.function, eval_str=True)
+        return without(signature(body.function, eval_str=True), body.needs)
     except Exception:  # noqa: BLE001, S110  an annotation is an expression: it may raise anything
         pass
     try:
-        return signature(body.function)
+        return without(signature(body.function), body.needs)
     except (TypeError, ValueError):
         return Signature([Parameter("value", Parameter.POSITIONAL_ONLY)])
 

@@ -12,8 +12,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
-from holon_actors.flows._body import AsyncCall, Part, SyncCall, Wiring, lift
-from holon_actors.flows._run import child_path, locate_async, locate_sync, rooted
+from holon_actors.flows._body import AsyncCall, Part, SyncCall, Wiring
+from holon_actors.flows.stages import summary_of
+from holon_actors.flows.wiring import child_path, lifted, located, rooted
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -38,6 +39,10 @@ class NodeRunner(Protocol):
         """
         ...
 
+    async def run_apart(self, call: Callable[[Any], Any], value: Any, *, is_async: bool) -> Any:
+        """Run a stage of an async flow that has thread or process isolation, in a thread."""
+        ...
+
 
 def stepped(flow: Flow[Any, Any], runner: NodeRunner) -> Callable[[Any], Any]:
     """Return a callable like `flow.apply` whose nodes are run by `runner`."""
@@ -59,14 +64,25 @@ def _part(parent: Flow[Any, Any], part: Part, parent_path: str, runner: NodeRunn
     child = part.flow
     path = child_path(parent_path, part)
     in_async = parent.is_async and not child.is_async
-    if in_async and not child.body.parts:
-        function = lift(child.body.sync(Wiring(child.label, [])))
-        call: Any = partial(runner.run_async, path, child, function)
+    call: Any
+    if parent.is_async and _is_apart(child):
+        call = partial(runner.run_apart, _compile(child, path, runner), is_async=child.is_async)
+    elif in_async and not child.body.parts:
+        function = lifted(child.body.sync(Wiring(child.label, [])), child)
+        call = partial(runner.run_async, path, child, function)
     elif in_async:
-        call = partial(runner.run_beside, _compile(child, path, runner))
+        call = partial(_run_beside, runner, child, _compile(child, path, runner))
     else:
         call = _compile(child, path, runner)
-    if parent.body.locates:
-        return call
-    locate: Any = locate_async if parent.is_async else locate_sync
-    return locate(call, f"{parent.label}{part.selector}/", child)
+    return located(call, parent, part, is_async=parent.is_async)
+
+
+def _is_apart(flow: Flow[Any, Any]) -> bool:
+    """Return whether an engine would run a stage, or a part of a sync one, off the event loop."""
+    summary = summary_of(flow)
+    return summary.place in ("thread", "process") if flow.is_async else summary.leaves_the_loop
+
+
+async def _run_beside(runner: NodeRunner, flow: Flow[Any, Any], call: SyncCall, value: Any) -> Any:
+    await lifted(lambda _: None, flow)(None)  # opens its resources
+    return await runner.run_beside(call, value)

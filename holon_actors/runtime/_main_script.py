@@ -35,7 +35,7 @@ ADVICE = (
 _GUARD = re.compile(rb"""^if\b.*\b__name__\b.*["']__main__["']""", re.MULTILINE)
 
 
-def dumps_flow(flow: Flow[Any, Any]) -> bytes:
+def dumps_flow(flow: object) -> bytes:
     """Return a pickled flow. It is unpickled as a tuple of the flow and its names, if it has such
     names. Raises any error of pickling it.
     """

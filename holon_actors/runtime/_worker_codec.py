@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.interprocess.module_places import learn, places_named_in
 
-__all__ = ["WorkerReply", "WorkerRequest", "is_plain", "pack", "pickled", "unpack"]
+__all__ = ["CLOSE", "WorkerReply", "WorkerRequest", "is_plain", "pack", "pickled", "unpack"]
 
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None), complex})
 _WIDTH_MAX = 32  # checking more items costs more than plain pickle saves
@@ -35,6 +35,12 @@ class WorkerRequest(NamedTuple):
     log_levels: tuple[Any, ...] | None = None  # `Levels`, if they have changed
     summed: bool = False  # with `traced`: `NodeTimings` instead of spans
     trace: tuple[str, str, str, str, int] | None = None  # of the flow, see `Trace._parts`
+    action: str = "run"  # or "prepare": only open the flow's resources; or "close": close all
+    caller: str | None = None  # the identity
+    overrides: tuple[tuple[Any, ...], ...] = ()  # of resources; see `_worker_resources`
+
+
+CLOSE = WorkerRequest(0, None, None, None, None, None, 1, False, None, None, action="close")
 
 
 class WorkerReply(NamedTuple):
@@ -49,6 +55,7 @@ class WorkerReply(NamedTuple):
     traceback: str = ""
     spans: bytes | None = None
     has_logged: bool = False
+    resources: int = 0  # that are open in the process
 
 
 class PickledValue(NamedTuple):

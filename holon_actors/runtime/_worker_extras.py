@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime._worker_codec import WorkerRequest
 from holon_actors.runtime.nesting import inherited_deadline
@@ -28,6 +29,7 @@ def surrounded(
     with ExitStack() as stack:
         if request.variables is not None:
             set_variables(request.variables)
+        current_caller.set(request.caller)
         if request.context is not None:
             context = pickle.loads(request.context)  # noqa: S301  # see processes.py
             stack.enter_context(context.active())

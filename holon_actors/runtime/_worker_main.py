@@ -18,14 +18,17 @@ import sys
 import time
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.interprocess.error_parts import error_text, pack_error, type_name
 from holon_actors.interprocess.log_records import Levels, LogSender
 from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest, pack, unpack
 from holon_actors.util.interrupts import EXITS
+
+if TYPE_CHECKING:
+    from holon_actors.runtime._worker_resources import WorkerResources
 
 try:
     import resource
@@ -41,6 +44,10 @@ class _CpuTimeUp(BaseException):
     """Raised in the running flow when its processor time is used up. `except Exception` does not
     catch it.
     """
+
+
+class _Terminated(SystemExit):
+    """Raised by SIGTERM in a process that may have resources, so that they are closed."""
 
 
 def main() -> None:
@@ -76,9 +83,29 @@ class _Worker:
         self._flows: dict[int, Any] = {}
         self._peak_at_start = _peak_bytes()
         self._runner: Any = None  # for async flows, made for the first one
+        self._task: Any = None  # of the last async flow
+        self._resources: WorkerResources | None = None  # made for the first request
 
     def serve(self) -> None:
-        """Handle requests until the engine closes the link."""
+        """Handle requests until the engine closes the link, or terminates the process."""
+        try:
+            self._serve()
+        except _Terminated:
+            self._close_resources()
+            flush_output()
+            signal.raise_signal(signal.SIGTERM)
+        self._close_resources()
+
+    def _close_resources(self) -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        if self._task is not None and self._task.cancel():  # it has resources of its own
+            with suppress(BaseException):
+                self._finish(self._task)
+        resources, self._resources = self._resources, None
+        if resources is not None:
+            resources.close_and_log()
+
+    def _serve(self) -> None:
         while data := self._link.recv(_READ_BYTES):
             for (body,) in self._reader.feed(data):
                 sent = self._logs.sent
@@ -94,17 +121,38 @@ class _Worker:
             self._logs.adopt(Levels(*request.log_levels))
         if request.forget is not None:
             self._flows.pop(request.forget, None)
+        if self._resources is None:
+            from holon_actors.runtime._worker_resources import WorkerResources  # noqa: PLC0415
+
+            self._resources = WorkerResources(self._finish)
+        resources = self._resources
+        if request.action == "close":
+            error = resources.close()
+            return WorkerReply("ok") if error is None else _failure("", error)
         try:
             flow = self._flow(request)
             value = unpack(request.value)
+        except _Terminated:
+            raise
         except BaseException as error:  # noqa: BLE001  # sent to the engine
             return _describe("unloadable", error)
+        if resources.begin_request(request.overrides):
+            signal.signal(signal.SIGTERM, _on_term)
+        before = len(resources)
+        reply = self._reply_of(flow, value, request)
+        if len(resources) > before:  # their memory does not count for later flows
+            self._peak_at_start = _peak_bytes()
+        return reply._replace(resources=len(resources)) if len(resources) else reply
+
+    def _reply_of(self, flow: Any, value: Any, request: WorkerRequest) -> WorkerReply:
         spans: list[Any] = []
         try:
             with _limited(request):
                 # In a copy, so that the next flow does not see the variables of this one.
                 context = contextvars.copy_context()
                 result = context.run(self._run, flow, value, request, spans)
+        except _Terminated:
+            raise
         except _CpuTimeUp as error:
             reply = _describe("cpu", error)
         except BaseException as error:  # noqa: BLE001  # sent to the engine, even SystemExit
@@ -132,8 +180,12 @@ class _Worker:
         return flow
 
     def _run(self, flow: Any, value: Any, request: WorkerRequest, spans: list[Any]) -> Any:
+        if request.action == "prepare":
+            assert self._resources is not None
+            return self._resources.open_for(flow)
         if (
             request.context is None
+            and request.caller is None
             and request.variables is None
             and request.remaining_s is None
             and not request.traced
@@ -153,6 +205,7 @@ class _Worker:
         import asyncio  # noqa: PLC0415  # only for async flows
 
         async def wait() -> Any:
+            self._task = asyncio.current_task()
             return await result
 
         if self._runner is None:
@@ -160,7 +213,10 @@ class _Worker:
         try:
             # By default a runner uses the context of the request for which it was made.
             return self._runner.run(wait(), context=contextvars.copy_context())
+        except _Terminated:
+            raise
         except EXITS:  # has stopped the loop: tasks of the flow may be left there
+            self._close_resources()  # async ones belong to the loop
             runner, self._runner = self._runner, None
             runner.close()
             raise
@@ -202,6 +258,11 @@ def _peak_bytes() -> int:
     except OSError:
         pass  # no /proc: the engine measures from outside
     return 0
+
+
+def _on_term(number: int, stack: Any) -> None:
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    raise _Terminated
 
 
 def _cpu_time_up(number: int, stack: Any) -> None:

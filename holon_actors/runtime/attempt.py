@@ -57,6 +57,10 @@ async def drive(execution: Execution[Any], clock: Clock) -> Outcome:
     a Ctrl-C of the user is raised.
     """
     try:
+        placement = execution.placement
+        if placement is not None and placement.opens_first:
+            name = execution.flow.meta.name
+            await execution.host.resources.open_all_async(placement.resources, name)
         result = _apply(execution, clock)
         if type(result) is CoroutineType or execution.flow.is_async:
             result = await result
@@ -76,7 +80,9 @@ def context_of(execution: Execution[Any]) -> Context:
 
 def _apply(execution: Execution[Any], clock: Clock) -> Any:
     current_execution.set(execution)
+    placement = execution.placement
+    assert placement is not None
     if execution.trace is None:
-        return execution.flow.apply(execution.value)
+        return placement.apply(execution.value)
     recorder = SpanRecorder(execution.trace, clock, execution.submitted, execution.attempts)
-    return recorder.run(execution.flow, execution.value)
+    return recorder.run(placement, execution.value)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import logging
 import random
 import threading
 from collections.abc import AsyncGenerator
@@ -20,11 +21,14 @@ from typing import Any, Literal, Self, TypeVar
 from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
-from holon_actors.flows import Flow, Isolation
+from holon_actors.actors.system import is_simulated
+from holon_actors.flows import Flow, Isolation, ResourceError
 from holon_actors.flows.meta import ISOLATIONS
+from holon_actors.flows.resource_set import ResourceSet
+from holon_actors.runtime import preparation
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
-from holon_actors.runtime.errors import EngineClosed, WrongThread
+from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread, annotate
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.handle import Handle
@@ -56,6 +60,8 @@ T = TypeVar("T")
 
 # Seconds that cancelled flows have to clean up, in addition to `kill_grace`.
 _LAST_GRACE_S = 1.0
+
+_log = logging.getLogger("holon_actors.resources")
 
 
 class Engine:
@@ -122,7 +128,8 @@ class Engine:
         self._closing: asyncio.Task[EngineStats] | None = None
         self._number = 0
         self._servers: WeakSet[Any] = WeakSet()  # that run flows here, for their metrics
-        self._isolations = IsolationResolver(name, isolation)
+        self._isolation = isolation
+        self._releasing: asyncio.Task[list[BaseException]] | None = None
         self._flow_watch: FlowWatch | None = None  # while somebody watches this engine
 
     # --- start and shutdown ---
@@ -146,7 +153,12 @@ class Engine:
     ) -> None:
         # In a forked process `shutdown` raises: an earlier error goes on.
         with nullcontext() if kind is None else suppress(SystemNotRunning):
-            await self.shutdown(timeout=None if kind is None else 0.0)
+            try:
+                await self.shutdown(timeout=None if kind is None else 0.0)
+            except ResourceError as unclosed:
+                if error is None:
+                    raise
+                annotate(error, f"also: {unclosed}")
 
     async def start(self) -> None:
         """Start the actors. Raises `EngineClosed` if the engine has already been started."""
@@ -177,11 +189,16 @@ class Engine:
             now=now,
         )
         gate = ResourceGate(self._limits, probe_of(self._limits, loop.time))
+        has_threads = not is_simulated(loop)
+        resources = ResourceSet(loop, threads=has_threads)
         self._workload = Workload(
-            self.name, loop, self._planner, self._recovery, self._rng, wake=self._wake
+            self.name, loop, self._planner, self._recovery, self._rng, self._wake, resources
         )
         self._engine_state = EngineState(
             self._workload, gate, self._limits, self.max_concurrency, self._kill_grace_s
+        )
+        self._isolations = IsolationResolver(
+            self.name, self._isolation, self._engine_state.hops, loop.time, has_threads=has_threads
         )
         self.system = self._given_system or ActorSystem(self.name)
         async with AsyncExitStack() as undo:
@@ -199,6 +216,20 @@ class Engine:
             undo.pop_all()
         self.system.add_metrics(self._read_metrics)
 
+    async def prepare(self, *flows: Flow[Any, Any]) -> None:
+        """Open the resources of these flows in the processes that will run them, so that no call
+        has to wait for that. For a flow or stage with process isolation, this starts as many
+        worker processes as its `max_concurrency`, or one.
+
+        Servers do this before they report ready. Otherwise the engine does it at the first call.
+        Raises `ResourceError`, and `EngineClosed` if the engine is not running.
+        """
+        self._check_open()
+        for flow in flows:
+            with suppress(WrongIsolation):  # each call gets that error
+                placement = self._isolations.placement_of(flow, None)
+                await preparation.prepare(self._engine_state, flow.meta.name, placement)
+
     def _read_metrics(self, readings: Readings) -> None:
         read_engine(self.name, self.stats(), readings)
         for server in self._servers:
@@ -210,6 +241,7 @@ class Engine:
     async def shutdown(self, timeout: float | None = 10.0) -> EngineStats:
         """Shut down gracefully: reject new work, wait up to `timeout` seconds for accepted work
         (None: without limit), cancel the rest, and stop all actors, threads and worker processes.
+        Resources are closed last, in reverse order.
 
         A thread that is stuck in a flow cannot be stopped: it keeps running, and the returned
         statistics count it as `abandoned`. A second call waits for the first. If the caller is
@@ -217,7 +249,7 @@ class Engine:
         cleanly.
 
         Raises `EngineClosed` if the engine has not been started, and `WrongThread` outside of its
-        event loop.
+        event loop. Raises `ResourceError`, after all has stopped, if a resource failed to close.
         """
         self._check_started()
         self._check_thread()
@@ -249,10 +281,15 @@ class Engine:
         last_resort = self._loop.call_later(grace_s, self._supervisor.kill)
         await self._ended.wait()
         last_resort.cancel()
+        errors = [] if self._releasing is None else await self._releasing
         self.system.remove_metrics(self._read_metrics)
         if self._given_system is None:
             await self.system.shutdown()
         self._state = "closed"
+        for other in errors[1:]:
+            annotate(errors[0], f"also: {other}")
+        if errors:
+            raise errors[0]
         return self.stats()
 
     def cancel_all(self) -> None:
@@ -268,6 +305,15 @@ class Engine:
         if self._state == "running":
             self._state = "closed"
         self._workload.fail_all(EngineClosed(self.name, "closed"))
+        if self._releasing is None and preparation.has_to_release(self._engine_state):
+            self._releasing = self._loop.create_task(self._release())
+
+    async def _release(self) -> list[BaseException]:
+        errors = await preparation.release(self._engine_state, self._kill_grace_s + _LAST_GRACE_S)
+        if self._closing is None:  # no `shutdown` that could raise them
+            for error in errors:
+                _log.error("engine %s: %s", self.name, error, exc_info=error)
+        return errors
 
     @deprecated
     def collapse(self) -> None:

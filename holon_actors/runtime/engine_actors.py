@@ -12,6 +12,7 @@ executions fail with the reason.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
 from dataclasses import asdict, dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -101,6 +102,10 @@ class EngineActor(Actor):
         execution.add_done_callback(partial(_answer, reply))
 
 
+async def _wait_for(task: Any) -> None:
+    await asyncio.wait([task])
+
+
 def _answer(reply: DeferredReply, execution: asyncio.Future[Any]) -> None:
     if execution.cancelled():
         reply.fail(ExecutionCancelled(repr(execution)))
@@ -143,9 +148,13 @@ class EngineSupervisor(Actor):
             case _:
                 self.unhandled(message)
 
-    def stopped(self) -> None:
-        """Fail all remaining executions, as none can run any more."""
-        self._engine._collapse()
+    def stopped(self) -> Awaitable[Any] | None:
+        """Fail all remaining executions, as none can run any more, and close the resources."""
+        engine = self._engine
+        engine._collapse()
+        # `Engine.shutdown` waits for them by itself, without a time limit.
+        has_to_wait = engine._releasing is not None and engine._closing is None
+        return _wait_for(engine._releasing) if has_to_wait else None
 
     def _start(self, cls: type[Actor], name: str, *args: Any) -> ActorRef[Any]:
         ref = self.spawn(cls, *args, name=name)

@@ -6,6 +6,7 @@ Failed actors are replaced, but the state stays. All calls come from the event l
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import deque
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -13,17 +14,21 @@ from holon_actors.actors import ActorRef
 from holon_actors.runtime.errors import ExecutorCrashed
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.executor_pool import ExecutorPool
+from holon_actors.runtime.hops import Hops
 from holon_actors.runtime.messages import AnyLease, Wake
+from holon_actors.runtime.process_pool import ProcessPools
 from holon_actors.runtime.resources import ResourceGate, ResourceLimits
 from holon_actors.runtime.threads import Completions, WorkerThread
 from holon_actors.runtime.workload import Workload
 
 if TYPE_CHECKING:
     from holon_actors.runtime.flow_codes import FlowCodes
+    from holon_actors.runtime.worker_slot import WorkerSlot
 
 __all__ = ["EngineState"]
 
 _WAKE = Wake()
+_STAGE_PROCESSES = 2 * max(4, os.cpu_count() or 1)  # for concurrent branches, besides one per slot
 
 
 class EngineState:
@@ -57,6 +62,8 @@ class EngineState:
         self.threads: dict[WorkerThread, None] = {}
         self.worker_pids: dict[int, None] = {}
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot
+        self.processes = ProcessPools(executors_max + _STAGE_PROCESSES, self._new_worker_slot)
+        self.hops = Hops(workload, self.processes, executors_max)
         self._thread_count = 0
 
     def wake(self) -> None:
@@ -64,6 +71,11 @@ class EngineState:
         if not self.waking and self.scheduler is not None:
             self.waking = True
             self.scheduler.tell(_WAKE)
+
+    def _new_worker_slot(self) -> WorkerSlot:
+        from holon_actors.runtime.worker_slot import WorkerSlot  # noqa: PLC0415  # slow to import
+
+        return WorkerSlot(self)
 
     def start_thread(self) -> WorkerThread:
         """Start a new worker thread."""
@@ -115,6 +127,8 @@ class EngineState:
         if execution is not None and execution.lease is lease:
             workload.counters.executor_crashes += not execution.withdrawn
             flow = execution.flow.meta.name
+            if execution.isolation == "thread" and execution.stop is not None:
+                execution.stop()  # its thread may be waiting for a stage
             workload.failed(execution, ExecutorCrashed(flow, executor, reason))
             execution.lease = None  # a later report from its thread is ignored
         self.wake()

@@ -18,6 +18,8 @@ from holon_actors.util.deprecation import deprecated
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
+    from holon_actors.runtime.gates import Limits, Permit
+    from holon_actors.runtime.isolation import Placement
     from holon_actors.runtime.leases import SlotLease
     from holon_actors.runtime.outside_waits import OutsideWait
     from holon_actors.runtime.trace import Trace
@@ -51,9 +53,14 @@ class Execution(asyncio.Future[T]):
         "isolation",
         "lease",
         "level",
+        "limits",
         "may_retry",
         "nested",
         "number",
+        "parked",
+        "pause",
+        "permits",
+        "placement",
         "rank",
         "retried_above",
         "retry_timer",
@@ -93,6 +100,12 @@ class Execution(asyncio.Future[T]):
         self.level = 0
         self.rank: tuple[float, int] | None = None
         self.waiting = False
+        self.placement: Placement | None = None  # None for a run that executions share
+        # For flows with a `max_concurrency`: see `gates.py`.
+        self.limits: Limits | None = None
+        self.permits: tuple[Permit, ...] = ()
+        self.parked = False
+        self.pause: OutsideWait | None = None  # while it waits at a stage: see `shared_runs.py`
         # The time limit: in seconds as given by the caller, and as loop time.
         self.timeout: float | None = None
         self.deadline: float | None = None

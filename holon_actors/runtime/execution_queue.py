@@ -63,6 +63,11 @@ class ExecutionQueue(Generic[J]):
         else:
             heapq.heappush(self._heap, (rank, job))
 
+    def give_rank(self, job: J, level: int, now: float) -> None:
+        """Give a job its position without adding it. `put_back` adds it there."""
+        self._sequence += 1
+        job.rank = (now - level * self._ageing_s, self._sequence)
+
     def put_back(self, job: J) -> None:
         """Return a job that has not started to its former position."""
         assert not job.waiting

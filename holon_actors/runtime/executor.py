@@ -1,8 +1,8 @@
 """Executor actors. An executor occupies a slot and runs the executions of a lease.
 
 The isolation decides where executions run: `inline` in the actor's message handler, `loop` as a
-task, `thread` in the executor's worker thread, and `process` in the executor's worker process.
-Thread and process are started on first use and kept. A failed executor is replaced, and its current
+task, `thread` in the executor's worker thread, and `process` in a worker process from a pool.
+The thread is started on first use and kept. A failed executor is replaced, and its current
 execution goes through error recovery like any other failure.
 """
 
@@ -21,6 +21,7 @@ from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
+    from holon_actors.runtime.process_pool import ProcessPool
     from holon_actors.runtime.worker_slot import WorkerSlot
 
 __all__ = ["Executor"]
@@ -35,7 +36,7 @@ class Executor(Actor):
         self._engine_state = engine_state
         self._lease: AnyLease | None = None
         self._thread: WorkerThread | None = None
-        self._slot: WorkerSlot | None = None
+        self._slot: tuple[ProcessPool, WorkerSlot] | None = None  # while it uses a process
         self._runners = {
             "inline": self._run_inline,
             "loop": self._run_on_loop,
@@ -81,7 +82,11 @@ class Executor(Actor):
             lease_done = thread.lease_done
             engine_state.end_thread(thread)
         if slot is not None:
-            await slot.close()
+            pool, used = slot
+            try:
+                await used.close()
+            finally:
+                pool.give_back(used)
         if lease is None:
             return
         if unread and lease.owner is not None and lease.owner.stop is not None:
@@ -163,11 +168,11 @@ class Executor(Actor):
         self._finished(lease, ended)
 
     async def _run_in_process(self, lease: AnyLease) -> None:
-        if self._slot is None:
-            from holon_actors.runtime.worker_slot import WorkerSlot  # noqa: PLC0415  # slow to import
-
-            self._slot = WorkerSlot(self._engine_state)
-        engine_state, slot, jobs = self._engine_state, self._slot, lease.jobs
+        engine_state, jobs = self._engine_state, lease.jobs
+        placement = jobs[0].placement if jobs else None  # only jobs without a limit share a lease
+        pool = engine_state.processes.of(None if placement is None else placement.pool)
+        slot = await pool.take()
+        self._slot = pool, slot
         clock = engine_state.workload.loop.time
         now = clock()
         end = now + SLICE_S
@@ -180,4 +185,6 @@ class Executor(Actor):
             engine_state.settle(execution, *await slot.run(execution))
             ended += 1
             now = clock()
+        self._slot = None
+        pool.give_back(slot)
         self._finished(lease, ended)

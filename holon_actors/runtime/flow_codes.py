@@ -15,6 +15,7 @@ from typing import Any
 from holon_actors.flows import Flow
 from holon_actors.runtime._main_script import dumps_flow
 from holon_actors.runtime.errors import UnpicklableFlow
+from holon_actors.runtime.process_hop import Stage
 
 __all__ = ["FlowCode", "FlowCodes", "KnownFlows"]
 
@@ -35,10 +36,10 @@ class FlowCodes:
     __slots__ = ("_by_flow", "_keys")
 
     def __init__(self) -> None:
-        self._by_flow: OrderedDict[Flow[Any, Any], FlowCode] = OrderedDict()
+        self._by_flow: OrderedDict[Flow[Any, Any] | Stage, FlowCode] = OrderedDict()
         self._keys = 0
 
-    def code_of(self, flow: Flow[Any, Any]) -> FlowCode:
+    def code_of(self, flow: Flow[Any, Any] | Stage) -> FlowCode:
         """Return the pickled flow. Raises `UnpicklableFlow`."""
         code = self._by_flow.get(flow)
         if code is not None:

@@ -1,54 +1,112 @@
-"""Decides where a flow runs: the argument of the call comes first, then the flow's own setting,
-then the engine's.
+"""Decides how an engine runs a flow: where, under which limits, and with which hops.
 
-This decision takes longer than the start of a small flow, so the engine keeps the result.
+The argument of the call comes first, then the flow's own isolation, then the one that all its
+stages have, then the engine's. This takes longer than the start of a small flow, so the engine
+keeps the result, a `Placement`.
 """
 
 from __future__ import annotations
 
 import logging
-from typing import Any
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow
-from holon_actors.flows.meta import ISOLATIONS
+from holon_actors.flows import ISOLATIONS, Flow
+from holon_actors.flows.clock import SystemClock, ambient_clock, current_clock
+from holon_actors.flows.probe import active_probe
+from holon_actors.flows.shape import outcome_chain
+from holon_actors.flows.stages import Limit, summary_of
+from holon_actors.flows.wiring import rooted
 from holon_actors.runtime.errors import WrongIsolation
+from holon_actors.runtime.gates import Limits
+from holon_actors.runtime.hop_threads import CancelScope, current_scope
+from holon_actors.runtime.nesting import current_execution
 from holon_actors.typed_values.setting_checks import check_one_of
 
-__all__ = ["IsolationResolver"]
+if TYPE_CHECKING:
+    from holon_actors.flows.resources import Resource
+    from holon_actors.runtime.hops import Call, Hops
+    from holon_actors.runtime.process_hop import Stage
+
+__all__ = ["IsolationResolver", "Placement"]
+
+AnyFlow = Flow[Any, Any]
 
 _REMEMBERED = 1024  # a program may make any number of flows
 
 _log = logging.getLogger(__name__)
 
 
+@dataclass(slots=True, eq=False)
+class Placement:
+    """How an engine runs a flow."""
+
+    isolation: str  # of the execution, with "auto" resolved
+    apply: Call  # what the execution calls, unless it runs in a process
+    limits: Limits | None = None
+    pool: Limit | None = None  # whose processes run it
+    resources: tuple[Resource[Any], ...] = ()  # that it needs in the engine's process
+    opens_first: bool = False  # it is sync and on the loop, and could not wait for them
+    in_processes: tuple[tuple[AnyFlow | Stage, Limit | None], ...] = ()
+    is_staged: bool = False  # `apply` makes hops
+    blocking_stages: set[str] = field(default_factory=set)  # that were reported
+
+    def of_wrapper(self, wrapper: AnyFlow, isolation: str | None = None) -> Placement:
+        """Return the placement of a flow that stands for this one, and calls its `apply`."""
+        return replace(self, apply=wrapper.apply, isolation=isolation or self.isolation)
+
+
 class IsolationResolver:
-    """The isolation of each flow that one engine has run."""
+    """The placement of each flow that one engine has run."""
 
-    __slots__ = ("_default", "_engine", "_reported", "_resolved")
+    __slots__ = (
+        *("_blocking_stages", "_clock", "_default", "_engine", "has_threads", "_hops"),
+        *("_reported", "_resolved"),
+    )
 
-    def __init__(self, engine: str, default: str) -> None:
+    def __init__(
+        self,
+        engine: str,
+        default: str,
+        hops: Hops,
+        clock: Callable[[], float],
+        *,
+        has_threads: bool,
+    ) -> None:
         self._engine = engine
         self._default = default
-        self._resolved: dict[tuple[Flow[Any, Any], str | None], str] = {}
-        self._reported: dict[Flow[Any, Any], None] = {}  # by `warn_unstoppable`
+        self._hops = hops
+        self._clock = clock
+        self.has_threads = has_threads  # false in a simulation
+        self._resolved: dict[tuple[AnyFlow, str | None, bool], Placement] = {}
+        self._reported: dict[AnyFlow, None] = {}  # by `warn_unstoppable`
+        self._blocking_stages: set[str] = set()
 
-    def isolation_of(self, flow: Flow[Any, Any], asked: str | None) -> str:
-        """Return the isolation for a flow, with "auto" resolved. Raises `ConfigError` and
-        `WrongIsolation`.
+    def placement_of(self, flow: AnyFlow, asked: str | None, streams: bool = False) -> Placement:
+        """Return the placement of a flow, for its result or for its items. Raises `ConfigError`
+        and `WrongIsolation`.
         """
         try:
-            return self._resolved[flow, asked]
+            return self._resolved[flow, asked, streams]
         except (KeyError, TypeError):  # a new flow, or an unhashable argument
-            return self._find(flow, asked)
+            found = self._place(flow, self._isolation_of(flow, asked), streams)
+        if len(self._resolved) >= _REMEMBERED:
+            self._resolved.clear()
+        self._resolved[flow, asked, streams] = found
+        return found
 
-    def warn_unstoppable(self, flow: Flow[Any, Any]) -> None:
+    def warn_unstoppable(self, flow: AnyFlow) -> None:
         """Log, once per flow, that a timeout does not end a flow in a thread."""
         if flow in self._reported:
             return
         if len(self._reported) >= _REMEMBERED:
             self._reported.clear()
         self._reported[flow] = None
+        if "process" in summary_of(flow).isolations:
+            return  # its thread only waits, and the timeout ends that wait
         # Not a warning, as many programs only need the caller to continue.
         _log.info(
             "engine %s: flow %r has a timeout and runs in a thread, which cannot be stopped: after"
@@ -57,22 +115,119 @@ class IsolationResolver:
             flow.meta.name,
         )
 
-    def _find(self, flow: Flow[Any, Any], asked: str | None) -> str:
+    def _isolation_of(self, flow: AnyFlow, asked: str | None) -> str:
         if not isinstance(flow, Flow):
             raise ConfigError(f"submit({flow!r}): expected a flow; create one with flow(...)")
         if asked is not None:
             check_one_of("isolation", asked, ISOLATIONS)
-        chosen = "auto"
-        if asked != "auto":
-            choices = (asked, flow.meta.isolation, self._default)
-            chosen = next((one for one in choices if one not in (None, "auto")), "auto")
-        if chosen == "auto":
-            chosen = "loop" if flow.is_async else "thread"
+        chosen = asked or flow.settings.isolation
+        if asked is None and chosen == "auto":
+            chosen = self._implied(flow)
         if chosen == "inline" and flow.is_async:
             raise WrongIsolation(
                 flow.meta.name, "inline", "it is async, and an inline flow cannot await"
             )
-        if len(self._resolved) >= _REMEMBERED:
-            self._resolved.clear()
-        self._resolved[flow, asked] = chosen
+        if chosen == "auto" or (chosen in ("thread", "process") and not self.has_threads):
+            return "loop" if flow.is_async else "thread" if self.has_threads else "inline"
         return chosen
+
+    def _implied(self, flow: AnyFlow) -> str:
+        """Return the isolation of a flow that has none of its own."""
+        inherited, place = flow.meta.isolation, summary_of(flow).place
+        if inherited == "auto" or (place is None and inherited == self._default == "process"):
+            return self._default
+        return "auto" if place is None or (inherited == "inline" and flow.is_async) else inherited
+
+    def _place(self, flow: AnyFlow, isolation: str, streams: bool) -> Placement:
+        summary = summary_of(flow)
+        if isolation != "process" and not flow.body.parts and not summary.limits:
+            placement = Placement(isolation, flow.apply, resources=summary.resources)
+        else:
+            placement = self._place_stages(flow, isolation, streams)
+        if flow.body.parts and not self.has_threads:
+            placement.apply, placement.is_staged = _without_sleep(placement.apply), True
+        if placement.resources and not flow.is_async and placement.isolation in ("inline", "loop"):
+            placement.isolation, placement.opens_first = "loop", True
+        return placement
+
+    def _place_stages(self, flow: AnyFlow, isolation: str, streams: bool) -> Placement:
+        # Imported here, as a program that runs single functions does not need the combinators.
+        from holon_actors.runtime import staging  # noqa: PLC0415
+
+        summary = summary_of(flow)
+        # A generator runs while its items are read, after its own stage has returned.
+        own = {each.settings.limit for each in (outcome_chain(flow) if streams else (flow,))}
+        held = summary.limits if isolation == "process" else summary.limits & own
+        limits = Limits(staging.in_order(held), tuple(summary.limits - held))
+        placement = Placement(isolation, flow.apply, limits if summary.limits else None)
+        if isolation == "process":
+            placement.pool = staging.pool_of(flow)
+            placement.in_processes = ((flow, placement.pool),)
+        elif not staging.needs_staging(flow):
+            placement.resources = summary.resources
+        else:
+            on_blocking = partial(self._on_blocking, flow.meta.name, placement.blocking_stages)
+            new = partial(staging.Compiler, self._hops, self._clock, on_blocking, self.has_threads)
+            plain, home = new(), "thread" if isolation == "thread" else "loop"
+            site = staging.Site(flow.label, plain.place_of(flow, home, held), home, held)
+            traced = cache(lambda: rooted(new(traced=True).body(flow, site), flow))
+            placement.apply = _either(rooted(plain.body(flow, site), flow), traced)
+            placement.resources = tuple(dict.fromkeys(plain.resources))
+            placement.in_processes, placement.is_staged = tuple(plain.stages), True
+            if site.here == "thread":
+                placement.isolation, placement.apply = "thread", _cancellable(placement.apply)
+        return placement
+
+    def _on_blocking(self, flow: str, of_flow: set[str], stage: str, seconds: float) -> None:
+        of_flow.add(stage)
+        if stage not in self._blocking_stages and len(self._blocking_stages) < _REMEMBERED:
+            self._blocking_stages.add(stage)
+            _log.warning(
+                "stage %r of flow %r blocked the event loop for %.3f s; give the stage"
+                ' isolation="thread" or isolation="process"',
+                stage,
+                flow,
+                seconds,
+            )
+
+
+def _either(plain: Call, traced: Callable[[], Call]) -> Call:
+    def run(value: Any) -> Any:
+        return plain(value) if active_probe.get() is None else traced()(value)
+
+    return run
+
+
+class _SleeplessClock(SystemClock):
+    """The clock of sync flows in a simulation, where they take no time, and cannot wait."""
+
+    __slots__ = ()
+
+    def sleep(self, seconds: float) -> None:
+        """Return at once."""
+
+
+def _without_sleep(apply: Call) -> Call:
+    def run(value: Any) -> Any:
+        if type(current_clock()) is SystemClock:
+            ambient_clock.set(_SleeplessClock())  # the context is the execution's own
+        return apply(value)
+
+    return run
+
+
+def _cancellable(apply: Call) -> Call:
+    """Return `apply` for a thread, as one whose waits for stages end with its execution."""
+
+    def run(value: Any) -> Any:
+        execution = current_execution.get()
+        if execution is None or execution.isolation != "thread":
+            return apply(value)  # in the thread of a hop, which has a scope
+        scope = CancelScope()
+        current_scope.set(scope)
+        execution.stop = scope.cancel
+        if execution.withdrawn:  # before it could see `stop`
+            scope.cancel()
+        return apply(value)
+
+    return run

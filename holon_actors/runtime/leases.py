@@ -9,7 +9,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, TypeVar
+
+if TYPE_CHECKING:
+    from holon_actors.runtime.gates import Permit
 
 __all__ = ["LeaseNotHeld", "LeaseTable", "SlotLease"]
 
@@ -34,6 +37,9 @@ class SlotLease(Generic[J]):
     owner: J | None = None  # the current job
     executor: object = None  # the executor that runs the jobs
     state: LeaseState = "running"
+    permits: tuple[Permit, ...] = ()  # of its only job, if that has a limit
+    hops: int = 0  # stages in threads and processes that have not ended; they keep the slot
+    ended: int | None = None  # the number of jobs, once the lease waits for those stages only
 
 
 @dataclass(slots=True)
@@ -69,6 +75,11 @@ class LeaseTable(Generic[J]):
         lease = SlotLease(self._granted, isolation, jobs, now, now)
         self._held[lease.number] = lease
         return lease
+
+    def grant_suspended(self, isolation: str, jobs: deque[J], now: float) -> SlotLease[J]:
+        """Return a lease that has no slot yet. `resume` gives it one."""
+        self._granted += 1
+        return SlotLease(self._granted, isolation, jobs, now, now, state="waiting")
 
     def release(self, lease: SlotLease[J]) -> None:
         """Free the slot. Raises `LeaseNotHeld` if it was freed before."""

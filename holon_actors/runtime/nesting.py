@@ -18,11 +18,15 @@ from __future__ import annotations
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.flows import running
+
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
+    from holon_actors.runtime.gates import Permit
 
 __all__ = [
     "current_execution",
+    "held_permits",
     "inherit",
     "inherited_deadline",
     "retried_elsewhere",
@@ -30,9 +34,10 @@ __all__ = [
 ]
 
 # The execution whose flow is running in this context.
-current_execution: ContextVar[Execution[Any] | None] = ContextVar(
-    "holon_current_execution", default=None
-)
+current_execution: ContextVar[Execution[Any] | None] = running.current_execution
+
+# The permits of the stages with a limit that enclose the running code.
+held_permits: ContextVar[tuple[Permit, ...]] = ContextVar("holon_held_permits", default=())
 
 # The deadline of work from another process or host, on this process's monotonic clock.
 inherited_deadline: ContextVar[float | None] = ContextVar("holon_inherited_deadline", default=None)

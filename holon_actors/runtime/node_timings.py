@@ -63,7 +63,17 @@ class NodeTimings(Trace):
         if timing is not None:
             timing.add(span.duration, span.status == "failed")
 
-    def _add_from(self, spans: list[Any], offset_s: float, attempt: int) -> None:
+    def _branch(self, base: int) -> Trace:
+        return self
+
+    def _add_from(
+        self,
+        spans: list[Any],
+        offset_s: float,
+        attempt: int,
+        base: int | None = None,
+        below: int | None = None,
+    ) -> None:
         """Add what a worker process has added up: pairs of a node's id and its `Timing`."""
         for path, found in spans:
             timing = self._timing(path)

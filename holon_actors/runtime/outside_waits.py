@@ -28,10 +28,11 @@ WAITING_MAX = 1_000
 class OutsideWait:
     """Stands among the nested executions that a flow waits for."""
 
-    __slots__ = ("_task", "slot", "waiters")
+    __slots__ = ("_task", "slot", "users", "waiters")
 
-    def __init__(self, task: asyncio.Task[Any]) -> None:
-        self._task = task  # which waits
+    def __init__(self, task: asyncio.Task[Any] | None) -> None:
+        self._task = task  # which waits; None if the wait is cancelled in another way
+        self.users = 0  # of a wait that several tasks of a flow share
         self.waiters: tuple[Execution[Any], ...] = ()
         self.slot: asyncio.Future[None] | None = None  # done once the flow has a slot again
 
@@ -41,7 +42,8 @@ class OutsideWait:
 
     def cancel(self) -> None:
         """End the wait of a flow that runs in a thread. Others are cancelled with their task."""
-        self._task.cancel()
+        if self._task is not None:
+            self._task.cancel()
 
 
 async def without_slot(waiting: Awaitable[T]) -> T:

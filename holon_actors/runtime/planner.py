@@ -19,6 +19,7 @@ from typing import Generic, Literal, Protocol, TypeVar
 
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.execution_queue import ExecutionQueue
+from holon_actors.runtime.gates import Gates, Limited, Limits
 from holon_actors.runtime.leases import LeaseTable, SlotLease
 from holon_actors.runtime.rate_limit import TokenBucket
 
@@ -34,13 +35,11 @@ _LONGEST_S = 60.0
 _UNKNOWN_S = 1.0  # the answer before anything has finished
 
 
-class Job(Protocol):
+class Job(Limited, Protocol):
     """The properties of an execution that the planner needs."""
 
     isolation: str
     deadline: float | None  # loop time
-    rank: tuple[float, int] | None
-    waiting: bool
     nested: bool  # submitted by a job that waits for it: it needs its own lease
 
 
@@ -61,7 +60,10 @@ class Plan(Generic[J]):
 class Planner(Generic[J]):
     """The queue and the leases of one engine."""
 
-    __slots__ = ("_bucket", "_completion_rate", "_queue_size", "_slice_limit", "leases", "queue")
+    __slots__ = (
+        *("_bucket", "_completion_rate", "_queue_size", "_slice_limit"),
+        *("gates", "leases", "paused", "queue"),
+    )
 
     def __init__(
         self,
@@ -73,27 +75,48 @@ class Planner(Generic[J]):
         now: float,
     ) -> None:
         self.queue: ExecutionQueue[J] = ExecutionQueue(ageing_s)
+        self.gates: Gates[J] = Gates(self.queue)
+        self.paused = 0  # jobs that have started, and wait for a limit or a batch without a slot
         self.leases: LeaseTable[J] = LeaseTable(max_concurrency)
         self._queue_size = queue_size
         self._bucket = bucket
         self._completion_rate = CompletionRate(now)
         self._slice_limit = dict.fromkeys(_SLICED, 1)
 
-    def check_room(self, now: float) -> None:
-        """Raise `EngineOverloaded` if the queue has no place for another job."""
+    def check_room(self, now: float, limits: Limits | None = None) -> None:
+        """Raise `EngineOverloaded` if another job would have to wait, and the queue has no place
+        for it. Jobs that wait for a limit or a batch take places too.
+        """
         waiting, leases = len(self.queue), self.leases
-        if waiting + _SLICE_MAX * len(leases) < self._queue_size:
+        elsewhere = self.gates.parked + self.paused
+        if waiting + elsewhere + _SLICE_MAX * len(leases) < self._queue_size:
             return
         # Jobs behind another job of their slice have left the queue, but are still waiting. Jobs
         # that fit into free slots are in the queue only until the next plan.
         waiting += sum(len(lease.jobs) - (lease.owner is None) for lease in leases if lease.jobs)
-        if waiting >= self._queue_size + leases.free:
+        would_wait = waiting >= leases.free or (limits is not None and self.gates.is_full(limits))
+        if would_wait and max(waiting - leases.free, 0) + elsewhere >= self._queue_size:
             bucket = self._bucket
             raise EngineOverloaded(
                 self._queue_size,
-                self._completion_rate.retry_after_s(waiting, now),
+                self._completion_rate.retry_after_s(waiting + elsewhere, now),
                 by_rate=bucket is not None and bucket.wait_s(now) > 0,
             )
+
+    def push(self, job: J, level: int, now: float) -> None:
+        """Let a job wait: for its limits if it has any, and then for a slot."""
+        if job.limits is None:
+            self.queue.push(job, level, now)
+            return
+        self.queue.give_rank(job, level, now)
+        if not self.gates.park(job):
+            self.queue.put_back(job)
+
+    def withdraw(self, job: J) -> None:
+        """Remove a job that waits."""
+        self.queue.withdraw(job)
+        if job.limits is not None:
+            self.gates.withdraw(job)
 
     def plan(self, now: float, over_limit: bool) -> Plan[J]:
         """Decide which jobs start at `now`. `over_limit` is True if the process tree exceeds its
@@ -108,6 +131,9 @@ class Planner(Generic[J]):
             if job.deadline is not None and job.deadline <= now:
                 queue.pop()
                 plan.expired.append(job)
+                continue
+            if job.limits is not None and self.gates.park(job):
+                queue.pop()
                 continue
             if over_limit and len(leases):
                 plan.held_by = "admission"
@@ -129,8 +155,12 @@ class Planner(Generic[J]):
 
     def _grant(self, job: J, now: float) -> SlotLease[J]:
         isolation = job.isolation
-        limit = 1 if job.nested else self._slice_limit.get(isolation, 1)
         jobs = deque((job,))
+        if job.limits is not None:
+            lease = self.leases.grant(isolation, jobs, now)
+            lease.permits, job.permits = job.permits, ()
+            return lease
+        limit = 1 if job.nested else self._slice_limit.get(isolation, 1)
         if limit > 1:
             self._fill(jobs, isolation, limit, now)
         return self.leases.grant(isolation, jobs, now)
@@ -142,7 +172,7 @@ class Planner(Generic[J]):
         queue, bucket = self.queue, self._bucket
         limit = min(limit, -(-(len(queue) + 1) // self.leases.free))
         while len(jobs) < limit and (job := queue.peek()) is not None:
-            if job.isolation != isolation or job.nested:
+            if job.isolation != isolation or job.nested or job.limits is not None:
                 break
             if job.deadline is not None and job.deadline <= now:
                 break
@@ -192,6 +222,8 @@ class Planner(Generic[J]):
         self.reclaim(lease)
         if lease.state != "waiting":
             self.leases.release(lease)
+        for permit in lease.permits:
+            permit.release()
         if ended:
             self._completion_rate.note(ended, now)
 

@@ -23,7 +23,7 @@ def snapshot(state: str, workload: Workload, engine_state: EngineState, now: flo
     # Until an executor begins with a lease, the lease holds all of its jobs. They are copied, as a
     # worker thread may take jobs at the same time.
     granted = [job for lease in held for job in tuple(lease.jobs)]
-    queued = waiting + sum(not job.withdrawn for job in granted)
+    queued = waiting + planner.gates.parked + sum(not job.withdrawn for job in granted)
     running = sum(_runs(lease) for lease in held if lease.state == "running")
     return EngineStats(
         state=state,

@@ -10,16 +10,20 @@ import asyncio
 import inspect
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import AbstractContextManager, closing, nullcontext
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, flow
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.shape import outcome_of
+from holon_actors.flows.shape import outcome_chain, outcome_of
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.submission import make_execution
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
+    from holon_actors.runtime.isolation import Placement
 
 __all__ = ["is_generator", "stream", "submit_stream"]
 
@@ -79,11 +83,19 @@ def submit_stream(
     """Queue a generator flow, and await `put(item)` for each of its items. Raises the errors of
     `Engine.submit`.
     """
-    where = engine._isolations.isolation_of(streamed, isolation)
+    engine._check_open()
+    placement = engine._isolations.placement_of(streamed, isolation, True)
     outlet = _Outlet(put)
-    execution = engine.submit(
-        _pump(streamed, coerce_input(streamed, value), where, outlet), **options
+    pump = _pump(streamed, coerce_input(streamed, value), placement, engine, outlet)
+    execution = make_execution(
+        engine,
+        pump,
+        None,
+        options.pop("timeout", None),
+        placement=placement.of_wrapper(pump, pump.meta.isolation),
+        **options,
     )
+    engine._workload.accept(execution, execution.submitted)
     execution.add_done_callback(outlet.close)
     return execution
 
@@ -114,30 +126,51 @@ class _Outlet:
             self._putting.cancel()
 
 
-def _pump(streamed: Flow[Any, Any], value: Any, isolation: str, outlet: _Outlet) -> Flow[Any, None]:
-    name = streamed.meta.name
-    if isolation == "process":
+def _pump(
+    streamed: Flow[Any, Any], value: Any, placement: Placement, engine: Engine, outlet: _Outlet
+) -> Flow[Any, None]:
+    name, hops = streamed.meta.name, engine._engine_state.hops
+    # The generator runs where it is read, not where its stage has made it.
+    own = [each.settings.isolation for each in outcome_chain(streamed)][1:]
+    if "process" in (placement.isolation, *own):
         raise WrongIsolation(name, "process", "a stream cannot be sent between processes")
-    put = outlet.put
+    in_thread = placement.isolation == "thread"
+
+    def pass_on(made: Any) -> None:
+        with _items_of(name, made) as items:
+            for item in items:
+                outlet.put_from_thread(item)
 
     async def on_the_loop() -> None:
-        made = streamed.apply(value)
+        if in_thread and placement.is_staged and not streamed.is_async:
+            made = await hops.awaited(partial(hops.in_thread, placement.apply), value)
+        else:
+            made = (streamed.apply if in_thread else placement.apply)(value)
         if inspect.isawaitable(made):
             made = await made
-        if isinstance(made, AsyncIterator):
-            async for item in made:
-                await put(item)
+        is_blocking = "thread" in own and not isinstance(made, AsyncIterator)
+        if is_blocking and engine._isolations.has_threads:
+            await hops.awaited(partial(hops.in_thread, pass_on), made)
         else:
-            for item in _iterable(name, made):
-                await put(item)
+            await _pass_on_from_loop(name, made, outlet)
 
-    def in_a_thread() -> None:
-        for item in _iterable(name, streamed.apply(value)):
-            outlet.put_from_thread(item)
-
-    if isolation == "thread" and not _is_async_generator(streamed):
-        return flow(in_a_thread, name=name, isolation="thread")
+    if in_thread and not _is_async_generator(streamed):
+        return flow(lambda: pass_on(placement.apply(value)), name=name, isolation="thread")
     return flow(on_the_loop, name=name, isolation="loop")
+
+
+async def _pass_on_from_loop(name: str, made: Any, outlet: _Outlet) -> None:
+    if not isinstance(made, AsyncIterator):
+        with _items_of(name, made) as items:
+            for item in items:
+                await outlet.put(item)
+        return
+    try:
+        async for item in made:
+            await outlet.put(item)
+    finally:
+        if inspect.isasyncgen(made):
+            await made.aclose()
 
 
 async def stream(
@@ -168,7 +201,10 @@ def _is_async_generator(streamed: Flow[Any, Any]) -> bool:
     return isinstance(body, FunctionBody) and inspect.isasyncgenfunction(body.function)
 
 
-def _iterable(name: str, made: Any) -> Iterable[Any]:
+def _items_of(name: str, made: Any) -> AbstractContextManager[Iterable[Any]]:
+    """Return what a sync flow has made, for a `with` block that closes a generator at its end."""
+    if inspect.isgenerator(made):
+        return closing(made)
     if isinstance(made, Iterable) and not isinstance(made, str | bytes | dict):
-        return made
+        return nullcontext(made)
     raise FlowOutputError(name, f"a stream needs a generator or a list; got {made!r:.80}")

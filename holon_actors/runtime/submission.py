@@ -35,6 +35,7 @@ from holon_actors.util.interrupts import is_from_user
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
     from holon_actors.runtime.engine_state import EngineState
+    from holon_actors.runtime.isolation import Placement
 
 __all__ = ["make_execution", "submit_now"]
 
@@ -51,16 +52,19 @@ def make_execution(
     priority: PriorityLevel = "normal",
     isolation: Isolation | None = None,
     trace: bool = False,
+    placement: Placement | None = None,
 ) -> Execution[T]:
-    """Check what `Engine.submit` was given, and return the execution, which is in no queue yet."""
-    where = engine._isolations.isolation_of(flow, isolation)
+    """Check what `Engine.submit` was given, and return the execution, which is in no queue yet.
+    A flow that stands for another one comes with its `placement`.
+    """
+    where = placement or engine._isolations.placement_of(flow, isolation)
     if timeout is not None:
         check_seconds("timeout", timeout)
     value = coerce_input(flow, value)
     now = engine._loop.time()
     workload = engine._workload
     try:
-        workload.planner.check_room(now)
+        workload.planner.check_room(now, where.limits)
     except EngineOverloaded:
         workload.counters.rejected += 1
         raise
@@ -79,12 +83,19 @@ def make_execution(
 
 
 def _new(
-    engine: Engine, flow: Flow[Any, T], value: Any, where: str, now: float, timeout: float | None
+    engine: Engine,
+    flow: Flow[Any, T],
+    value: Any,
+    placement: Placement,
+    now: float,
+    timeout: float | None,
 ) -> Execution[T]:
     engine._number += 1
+    where = placement.isolation
     execution: Execution[T] = Execution(
         engine._workload, engine._number, flow, value, where, copy_context(), now, engine._loop
     )
+    execution.placement, execution.limits = placement, placement.limits
     if timeout is not None:
         execution.timeout = timeout
         execution.deadline = now + timeout
@@ -102,17 +113,25 @@ def _new(
 
 
 def submit_now(
-    engine: Engine, flow: Flow[Any, T], value: Any, *, timeout: float | None = None
+    engine: Engine,
+    flow: Flow[Any, T],
+    value: Any,
+    *,
+    timeout: float | None = None,
+    priority: PriorityLevel = "normal",
+    placement: Placement | None = None,
 ) -> Execution[T]:
     """Like `Engine.submit`, but the flow may have begun, and ended, when this returns."""
     engine._check_open()
-    where = engine._isolations.isolation_of(flow, None)
+    placement = placement or engine._isolations.placement_of(flow, None)
+    where = placement.isolation
     now = engine.system._dispatcher.clock()
-    if _may_start(engine, where, now, timeout):
-        execution = _new(engine, flow, coerce_input(flow, value), where, now, timeout)
+    is_plain = placement.limits is None and priority == "normal"
+    if is_plain and _may_start(engine, where, now, timeout):
+        execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
         _start(engine, execution, engine._planner.leases.grant(where, deque(), now))
     else:
-        execution = make_execution(engine, flow, value, timeout)
+        execution = make_execution(engine, flow, value, timeout, priority, placement=placement)
         engine._workload.accept(execution, execution.submitted)
     return execution
 
@@ -148,7 +167,8 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
             workload.finish_first_step(lease, ended)
     took_s = ended - began
     state.at_once_until = max(state.at_once_until, began) + 2 * took_s
-    if took_s > engine.system._dispatcher._slow_s:
+    placement = execution.placement
+    if took_s > engine.system._dispatcher._slow_s and not (placement and placement.blocking_stages):
         engine.system._log.blocking_flow(execution.flow.meta.name, took_s)
     if not execution.done():
         workload.watch_deadline(execution)  # it waits, or will be tried again

@@ -11,7 +11,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Literal
+from itertools import count
+from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from holon_actors.flows.probe import active_probe
 from holon_actors.trace_context import TraceContext, current_trace
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Span", "SpanRecorder", "Trace"]
 
+_BRANCH_IDS = 2**32  # are set aside for each stage in another process
 _STRIDE = 0x9E3779B97F4A7C15  # odd, so that no two spans of a trace get the same id
 
 
@@ -94,11 +96,26 @@ class Trace:
         """Append a span of this process. The span's id must be `_next_id()` or higher."""
         self._spans.append(span)
 
-    def _add_from(self, spans: list[Span], offset_s: float, attempt: int) -> None:
-        """Append spans from another process. Their times count from `offset_s` in this trace."""
-        base = self._next_id()
+    def _branch(self, base: int) -> Trace:
+        """Return a trace whose spans have the global ids that they get here from `base` on."""
+        branch = Trace(self.flow, lambda: self.submitted_ns)
+        branch._above, branch._seed = self._above, self._seed + base * _STRIDE
+        return branch
+
+    def _add_from(
+        self,
+        spans: list[Span],
+        offset_s: float,
+        attempt: int,
+        base: int | None = None,
+        below: int | None = None,
+    ) -> None:
+        """Append spans from another process. Their times count from `offset_s` in this trace, and
+        their ids from `base`. The outermost ones get the parent `below`.
+        """
+        base = self._next_id() if base is None else base
         for span in spans:
-            parent = None if span.parent is None else span.parent + base
+            parent = below if span.parent is None else span.parent + base
             moved = replace(
                 span,
                 id=span.id + base,
@@ -140,6 +157,11 @@ class Trace:
         return f"<Trace of {self.flow!r}, {len(self._spans)} spans>"
 
 
+class _Applicable(Protocol):
+    @property
+    def apply(self) -> Callable[[Any], Any]: ...
+
+
 class _OpenSpan:
     """A span that has not ended."""
 
@@ -160,7 +182,7 @@ class SpanRecorder:
     time of submission on that clock.
     """
 
-    __slots__ = ("_attempt", "_clock", "_next_id", "_origin", "_trace")
+    __slots__ = ("_attempt", "_branches", "_clock", "_ids", "_origin", "_trace")
 
     def __init__(
         self, trace: Trace, clock: Callable[[], float], origin: float, attempt: int = 1
@@ -169,18 +191,31 @@ class SpanRecorder:
         self._clock = clock
         self._origin = origin
         self._attempt = attempt
-        self._next_id = trace._next_id()
+        first = trace._next_id()
+        self._ids = count(first)  # branches of a flow draw them in several threads
+        self._branches = count(first + _BRANCH_IDS, _BRANCH_IDS)
 
-    def run(self, flow: Flow[Any, Any], value: Any) -> Any:
+    def run(self, flow: _Applicable, value: Any) -> Any:
         """Run a flow with this probe active. The caller provides a context for this run alone."""
         _innermost.set(None)  # the spans of an outer execution belong to another trace
         active_probe.set(self)
         return flow.apply(value)
 
+    def branch(self) -> tuple[Trace, Callable[[list[Any], float], None]]:
+        """Return the trace for a stage that goes to another process now, and a function that adds
+        the spans from there below the open span. It also takes the time when the stage was sent.
+        """
+        base, enclosing = next(self._branches), _innermost.get()
+        parent = None if enclosing is None else enclosing.id
+
+        def add(spans: list[Any], sent_at: float) -> None:
+            self._trace._add_from(spans, sent_at - self._origin, self._attempt, base, parent)
+
+        return self._trace._branch(base), add
+
     def enter(self, path: str, flow: Flow[Any, Any], value: Any) -> Any:
         """Open a span for a node."""
-        number = self._next_id
-        self._next_id = number + 1
+        number = next(self._ids)
         span = _OpenSpan(number, self._clock() - self._origin, _innermost.get())
         _innermost.set(span)
         if self._trace._above is not None:

@@ -146,6 +146,11 @@ class WorkerProcess:
         return self.is_alive and self._kill_timer is None
 
     @property
+    def is_idle(self) -> bool:
+        """True if no request waits for its reply."""
+        return self._reply is None
+
+    @property
     def is_alive(self) -> bool:
         """True until the end of the process has been noticed."""
         return self._reaping is None

@@ -9,26 +9,32 @@ from __future__ import annotations
 
 import asyncio
 import pickle
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import psutil
 
 from holon_actors.flows import current_context
+from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
 from holon_actors.interprocess.module_places import with_places
 from holon_actors.runtime._main_script import ADVICE, dumps_value
 from holon_actors.runtime._worker_codec import (
+    CLOSE,
     WorkerReply,
     WorkerRequest,
     is_plain,
     pickled,
     unpack,
 )
+from holon_actors.runtime._worker_resources import packed_overrides
 from holon_actors.runtime.attempt import Outcome
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
+    EngineClosed,
     EngineError,
     MemoryLimitExceeded,
     RemoteFlowError,
@@ -45,6 +51,7 @@ from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
+    from holon_actors.runtime.process_hop import ProcessHop
 
 __all__ = ["WorkerSlot"]
 
@@ -55,6 +62,11 @@ _MEMORY_SAMPLE_S = 0.02
 # A worker that exceeds its processor time raises an error by itself, except in C code that does not
 # check for signals. After these seconds it is killed.
 _CPU_GRACE_S = 2.0
+
+_CLOSE_S = 30.0  # for the resources of a process to close
+
+# A whole flow, or a stage of one.
+Call: TypeAlias = "Execution[Any] | ProcessHop"
 
 
 class WorkerSlot:
@@ -67,12 +79,26 @@ class WorkerSlot:
         self._loop = engine_state.workload.loop
         self._worker: WorkerProcess | None = None
         self._rss_at_start = 0
+        self._resources = 0  # that the process has open
+        self._is_shut_down = False
         if engine_state.flow_codes is None:
             engine_state.flow_codes = FlowCodes()
         self._codes = engine_state.flow_codes
 
-    async def run(self, execution: Execution[Any]) -> Outcome:
-        """Run one execution in the worker process."""
+    @property
+    def is_started(self) -> bool:
+        """True if the slot has a process that can take a request."""
+        return self._worker is not None and self._worker.is_ready
+
+    async def run(
+        self,
+        execution: Call,
+        add_spans: Callable[[list[Any], float], None] | None = None,
+        action: str = "run",
+    ) -> Outcome:
+        """Run one execution or stage in the worker process, or only "prepare" the process for it.
+        `add_spans` takes the spans of a stage, and the time when it was sent.
+        """
         try:
             code = self._codes.code_of(execution.flow)
             value = _pack_input(execution)
@@ -80,6 +106,9 @@ class WorkerSlot:
             worker = await self._ready_worker()
         except EngineError as error:
             return False, error
+        if self._is_shut_down:
+            await self.close()
+            return False, EngineClosed(self._engine_state.workload.name, "closed")
         if execution.withdrawn:  # withdrawn while the worker started
             return False, None
         known, forget = worker.flows.note(code.key)
@@ -99,6 +128,9 @@ class WorkerSlot:
             variables=packed_variables(execution.context),
             summed=isinstance(execution.trace, NodeTimings),
             trace=None if execution.trace is None else execution.trace._parts(),
+            action=action,
+            caller=execution.context.get(current_caller),
+            overrides=packed_overrides(),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:
@@ -107,13 +139,19 @@ class WorkerSlot:
         except WorkerDied as died:
             self._worker = None
             if not died.delivered:  # the worker had ended before this request
-                return await self.run(execution)
+                return await self.run(execution, add_spans, action)
             return False, WorkerCrashed(execution.flow.meta.name, worker.pid, died.exit_code)
         except EngineError as error:  # a limit that this process enforced
             return False, error
         if reply.spans is not None and execution.trace is not None:
             spans = pickle.loads(reply.spans)  # noqa: S301  # see processes.py
-            execution.trace._add_from(spans, now - execution.submitted, execution.attempts)
+            if add_spans is None:
+                execution.trace._add_from(spans, now - execution.submitted, execution.attempts)
+            else:
+                add_spans(spans, now)
+        if reply.resources > self._resources:  # their memory does not count for later flows
+            self._rss_at_start = _rss(worker.pid)
+        self._resources = reply.resources
         return await self._outcome(execution, worker, request, reply)
 
     async def close(self) -> None:
@@ -122,6 +160,22 @@ class WorkerSlot:
         if worker is not None:
             await worker.close(self._engine_state.kill_grace_s)
 
+    async def shut_down(self) -> BaseException | None:
+        """Close the resources of the process, and end it for good. Returns the error of a resource
+        that failed to close.
+        """
+        self._is_shut_down = True
+        worker, error = self._worker, None
+        try:
+            if worker is not None and worker.is_ready and worker.is_idle and self._resources:
+                with suppress(WorkerDied, TimeoutError):
+                    async with asyncio.timeout(_CLOSE_S):
+                        reply = await worker.call(CLOSE)
+                    error = None if reply.kind == "ok" else _rebuilt("", worker.pid, reply)
+        finally:
+            await self.close()
+        return error
+
     async def _ready_worker(self) -> WorkerProcess:
         worker = self._worker
         if worker is not None:
@@ -129,7 +183,7 @@ class WorkerSlot:
                 return worker
             await self.close()
         worker = await WorkerProcess.start(self._loop, self._forget_pid)
-        self._worker = worker
+        self._worker, self._resources = worker, 0
         self._engine_state.worker_pids[worker.pid] = None
         self._rss_at_start = _rss(worker.pid)
         return worker
@@ -140,7 +194,7 @@ class WorkerSlot:
     # --- limits ---
 
     async def _call(
-        self, worker: WorkerProcess, request: WorkerRequest, execution: Execution[Any]
+        self, worker: WorkerProcess, request: WorkerRequest, execution: Call
     ) -> WorkerReply:
         if request.memory_bytes is None and request.cpu_time_s is None:
             return await worker.call(request)
@@ -164,7 +218,7 @@ class WorkerSlot:
         self,
         worker: WorkerProcess,
         request: WorkerRequest,
-        execution: Execution[Any],
+        execution: Call,
         cpu_at_start: float,
     ) -> None:
         flow = execution.flow.meta.name
@@ -181,7 +235,7 @@ class WorkerSlot:
 
     async def _outcome(
         self,
-        execution: Execution[Any],
+        execution: Call,
         worker: WorkerProcess,
         request: WorkerRequest,
         reply: WorkerReply,
@@ -219,7 +273,7 @@ class WorkerSlot:
             await self.close()
 
 
-def _pack_input(execution: Execution[Any]) -> Any:
+def _pack_input(execution: Call) -> Any:
     value = execution.value
     try:
         return value if is_plain(value) else pickled(dumps_value(value))
@@ -228,7 +282,7 @@ def _pack_input(execution: Execution[Any]) -> Any:
         raise UnpicklableInput(flow, type(value).__name__, reason) from error
 
 
-def _pack_context(execution: Execution[Any]) -> bytes | None:
+def _pack_context(execution: Call) -> bytes | None:
     context = execution.context.run(current_context)
     if not context:
         return None

@@ -13,12 +13,14 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WorkerCrashed, annotate
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.outside_waits import OutsideWait
 from holon_actors.runtime.planner import Planner
 from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
+from holon_actors.runtime.shared_runs import SharedRuns
 from holon_actors.runtime.stats import Counters
 from holon_actors.runtime.status import Status
 from holon_actors.util.interrupts import EXITS
@@ -42,11 +44,15 @@ class Workload:
         recovery: ErrorRecovery | None,
         rng: random.Random,
         wake: Callable[[], None],
+        resources: ResourceSet,
     ) -> None:
         self.name = name
         self.loop = loop
         self.planner = planner
         self.recovery = recovery
+        self.resources = resources
+        self.shared_runs = SharedRuns(self)
+        self.on_lease_end: Callable[[], None] | None = None
         self.counters = Counters()
         self.live: dict[Execution[Any], None] = {}  # an ordered set; callers wait for these
         self.retrying: dict[Execution[Any], None] = {}
@@ -56,7 +62,7 @@ class Workload:
         self._returning: deque[tuple[Execution[Any], OutsideWait]] = deque()
         self.idle = asyncio.Event()
         self.idle.set()
-        self._wake = wake
+        self._wake = planner.gates.on_return = wake
         self._rng = rng
         self._retry_log = RetryLog()
         budget = recovery.budget if recovery is not None else None
@@ -67,7 +73,7 @@ class Workload:
     def accept(self, execution: Execution[Any], now: float) -> None:
         """Queue a new execution."""
         self.enter(execution, now)
-        self.planner.queue.push(execution, execution.level, now)
+        self.planner.push(execution, execution.level, now)
         self.watch_deadline(execution)
         self._wake()
 
@@ -169,7 +175,7 @@ class Workload:
         del self.retrying[execution]
         execution.retry_timer = None
         # Without `check_room`, as the execution has been accepted before.
-        self.planner.queue.push(execution, execution.level, self.loop.time())
+        self.planner.push(execution, execution.level, self.loop.time())
         self._wake()
 
     def _ended_late(self, execution: Execution[Any]) -> None:
@@ -210,7 +216,7 @@ class Workload:
                 execution.end, status = status, "abandoned"
                 for child in execution.waits_for:
                     child.cancel()  # frees the thread if it is blocked in a wait for this child
-            elif execution.stop is not None:
+            if execution.stop is not None:
                 execution.stop()
         execution._become(status)
         self._remove(execution)
@@ -235,7 +241,7 @@ class Workload:
 
     def _stop_waiting(self, execution: Execution[Any]) -> None:
         """Remove an execution from the queue, or cancel its next attempt."""
-        self.planner.queue.withdraw(execution)
+        self.planner.withdraw(execution)
         if execution.retry_timer is not None:
             execution.retry_timer.cancel()
             execution.retry_timer = None
@@ -298,13 +304,33 @@ class Workload:
     # --- leases ---
 
     def finish(self, lease: SlotLease[Execution[Any]], ended: int) -> None:
-        """End a lease that an executor has finished, and plan again."""
+        """End a lease that an executor has finished, and plan again. While one of its stages still
+        runs in a thread or a process, the lease keeps its slot and its permits.
+        """
+        if lease.hops:
+            lease.ended = ended
+            self.planner.reclaim(lease)
+            if lease.state == "running":
+                lease.state = "abandoned"
+            self._wake()
+            return
         self.suspended.pop(lease, None)
         self.planner.finish(lease, ended, self.loop.time())
         self._slot_is_free()
+        if self.on_lease_end is not None:
+            self.on_lease_end()
+
+    def hop_ended(self, lease: SlotLease[Execution[Any]]) -> None:
+        """Note that a stage of a lease has ended in its thread or process."""
+        lease.hops -= 1
+        if not lease.hops and lease.ended is not None:
+            self.finish(lease, lease.ended)
 
     def finish_first_step(self, lease: SlotLease[Execution[Any]], now: float) -> None:
         """End a lease whose only execution no executor had. Usually nobody waits for its slot."""
+        if lease.hops:
+            self.finish(lease, 1)
+            return
         self.suspended.pop(lease, None)
         self.planner.finish_single(lease, now)
         if self._returning or len(self.planner.queue):

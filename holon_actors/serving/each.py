@@ -2,7 +2,7 @@
 
 For short flows the engine's work for an execution takes longer than the flow. A batch of inputs
 shares it. Each input is still bound and checked as if it had come alone, and an error belongs to
-its input.
+its input. Inputs run concurrently only to fill the batches of a flow that has `flows.batch` in it.
 """
 
 from __future__ import annotations
@@ -10,15 +10,19 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Any
 
 from holon_actors.flows import Flow, coerce_input, flow
+from holon_actors.flows.combinators.group import gather_all
+from holon_actors.flows.combinators.pacing import BatchBody
 from holon_actors.flows.schema import ExternalInput
+from holon_actors.runtime.isolation import Placement
 from holon_actors.serving.sent_error import SentError
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Batch", "Part", "each"]
+
+Apply = Callable[[Any], Any]
 
 
 @wire_named("holon_actors.serving.each.Batch")
@@ -49,21 +53,30 @@ class Part:
         return Part, (self.results, None if self.error is None else SentError(self.error))
 
 
-@lru_cache(maxsize=1_000)
-def each(served: Flow[Any, Any], external: bool = False) -> Flow[Any, Any]:
-    """Return a flow that takes a `Batch` and returns a `Part`."""
-    made = (_each_async if served.is_async else _each_sync)(served, external)
-    meta = served.meta
-    return flow(made, name=meta.name, isolation=meta.isolation)
+def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flow[Any, Any]:
+    """Return a flow that takes a `Batch` and returns a `Part`. It runs where `served` would."""
+    # The hops of an engine cannot be sent to a process, and have no part in it.
+    apply = placement.apply if placement.is_staged else None
+    if not served.is_async:
+        return flow(_each_sync(served, apply, external), name=served.meta.name)
+    width = 1 if served.meta.at_most_once else _largest_batch(served)
+    return flow(_each_async(served, apply, external, width), name=served.meta.name)
 
 
-def _each_sync(served: Flow[Any, Any], external: bool) -> Callable[[Any], Part]:
+def _largest_batch(served: Flow[Any, Any]) -> int:
+    """Return how many inputs have to run at once to fill the batches of a flow."""
+    own = served.body.size if isinstance(served.body, BatchBody) else 1
+    return max([own, *(_largest_batch(part.flow) for part in served.body.parts)])
+
+
+def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:
     def run(batch: Any) -> Part:  # a hint of its type would be checked each time
+        call = apply or served.apply
         results: list[Any] = []
         ends = batch.clock() + batch.seconds
         for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             try:
-                results.append(served.apply(coerce_input(served, value)))
+                results.append(call(coerce_input(served, value)))
             except Exception as error:  # the flow's own
                 if batch.raises:
                     raise
@@ -75,17 +88,30 @@ def _each_sync(served: Flow[Any, Any], external: bool) -> Callable[[Any], Part]:
     return run
 
 
-def _each_async(served: Flow[Any, Any], external: bool) -> Callable[[Any], Any]:
+def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, width: int) -> Apply:
+    async def one(value: Any) -> Part:
+        try:
+            valid = coerce_input(served, ExternalInput(value) if external else value)
+            return Part([await (apply or served.apply)(valid)])
+        except Exception as error:  # noqa: BLE001  # the flow's own
+            return Part([], error)
+
     async def run(batch: Any) -> Part:
         results: list[Any] = []
         ends = batch.clock() + batch.seconds
-        for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
-            try:
-                results.append(await served.apply(coerce_input(served, value)))
-            except Exception as error:  # the flow's own
-                if batch.raises:
-                    raise
-                return Part(results, error)
+        for start in range(0, len(batch.inputs), width):
+            if width == 1:
+                parts = [await one(batch.inputs[start])]
+            else:
+                parts = await gather_all(
+                    [one(each) for each in batch.inputs[start : start + width]]
+                )
+            for part in parts:
+                if part.error is not None:
+                    if batch.raises:
+                        raise part.error
+                    return Part(results, part.error)
+                results += part.results
             if batch.stopped or batch.clock() > ends:
                 break
         return Part(results)

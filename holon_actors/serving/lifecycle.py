@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.schema import prepare_input
 from holon_actors.runtime import Engine
 from holon_actors.serving.catalog import Catalog, ServedFlow
@@ -194,12 +196,21 @@ class FlowServing(Lifecycle):
     _is_leaving = False  # a drain has begun, and calls may be taken still
     _draining: asyncio.Lock | None = None
 
-    async def _start_engine(self) -> None:
+    async def _start_engine(self, flows: Iterable[Flow[Any, Any]]) -> None:
+        """Start the engine unless it runs, and open the resources of the flows."""
         while self._engine.state == "starting":  # by another server, which may give up
             await self._engine._start_ended.wait()
         if self._engine.state == "new":
             await self._engine.start()
             self._started_engine = True
+        if self._engine.state != "running":
+            return  # each call is rejected
+        try:
+            await self._engine.prepare(*flows)
+        except BaseException:
+            with suppress(ResourceError):  # the first error counts
+                await self._end_engine()
+            raise
 
     async def _end_engine(self) -> None:
         if self._started_engine:
@@ -272,10 +283,16 @@ class FlowHost(SystemUser, FlowServing):
     ) -> None:
         """Start serving a flow or function. Connected routers or coordinators are notified
         immediately. Raises `ConfigError` if this version is already registered, or if an argument
-        has the wrong type.
+        has the wrong type, and `ResourceError` if a resource of the flow fails to open.
         """
         served = self._catalog.add(name, flow, version=version, tags=tags)
         prepare_input(served.flow)
+        if self._server is not None and self._engine.state == "running":
+            try:
+                await self._engine.prepare(served.flow)
+            except BaseException:
+                self._catalog.remove(served.name, served.version)
+                raise
         self._on_flows_changed(added=(served,), removed=())
 
     async def unregister(self, name: str, version: str | None = None) -> None:

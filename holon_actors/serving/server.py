@@ -26,6 +26,7 @@ from holon_actors.runtime import (
     WrongIsolation,
 )
 from holon_actors.runtime.flow_spans import follow_call, tracer_of
+from holon_actors.runtime.isolation import Placement
 from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.streaming import submit_stream
 from holon_actors.runtime.submission import submit_now
@@ -49,6 +50,7 @@ Put = Callable[[Any], Awaitable[None]]
 
 TIMEOUT_S = 30.0  # of a call that tells none
 DRAIN_RETRY_S = 1.0
+_EACH_MAX = 1_000  # flows may be registered and removed without end
 
 WINDOW_S = 10.0
 SHARE_MAX = 0.2  # of the calls in this time
@@ -82,6 +84,7 @@ class FlowServer:
         self._timeout_s = timeout
         self._external = external  # inputs lose the keys that a `TypedDict` does not declare
         self._drop_limits: dict[str, DropLimit] = {}  # by the flow's name
+        self._each: dict[Flow[Any, Any], tuple[Flow[Any, Any], Placement]] = {}
         self._draining = False
         self._cancelling = False  # the drain has taken too long
         self._running: dict[Execution[Any], None] = {}  # in order, as simulations need
@@ -255,17 +258,29 @@ class FlowServer:
     def _submitted(
         self, call: Call, served: ServedFlow, put: Put | None, timeout_s: float
     ) -> Execution[Any]:
-        flow = each(served.flow, self._external) if call.each else served.flow
+        flow, placement = self._each_of(served.flow) if call.each else (served.flow, None)
         data = call.input
         if call.json:
             data = InputTypes(served.flow).fit(exact_value(call.json)).value
         if self._external and not call.each:
             data = ExternalInput(data)
-        if call.priority != "normal" and put is None:
-            return self.engine.submit(flow, data, timeout=timeout_s, priority=call.priority)
-        if put is None:
-            return submit_now(self.engine, flow, data, timeout=timeout_s)
-        return submit_stream(self.engine, flow, data, put, timeout=timeout_s)
+        if put is not None:
+            return submit_stream(self.engine, flow, data, put, timeout=timeout_s)
+        return submit_now(
+            self.engine, flow, data, timeout=timeout_s, priority=call.priority, placement=placement
+        )
+
+    def _each_of(self, served: Flow[Any, Any]) -> tuple[Flow[Any, Any], Placement]:
+        """Return the flow that runs `served` on a batch of inputs, and how the engine runs it."""
+        found = self._each.get(served)
+        if found is None:
+            self.engine._check_open()
+            placement = self.engine._isolations.placement_of(served, None)
+            wrapper = each(served, placement, external=self._external)
+            if len(self._each) >= _EACH_MAX:
+                self._each.clear()
+            found = self._each[served] = wrapper, placement.of_wrapper(wrapper)
+        return found
 
     def _may_drop(self, served: ServedFlow) -> bool:
         """Return whether to drop a call whose time was over when it came."""

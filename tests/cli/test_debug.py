@@ -173,9 +173,7 @@ def test_a_flow_of_another_process_can_be_debugged_here(holon, write):
             return x + 1
         """,
     )
-    refused = holon("debug", file, "--input", "1")
-    assert (refused.code, refused.out) == (2, "")
-    assert "isolation='process'" in refused.err
+    assert holon("debug", file, "--input", "1").out.endswith("\n2\n")
     assert holon("debug", file, "--input", "1", "--isolation", "thread").out.endswith("\n2\n")
 
 

@@ -9,7 +9,25 @@ from typing import Any
 
 import numpy as np
 
-from holon_actors import flow
+from holon_actors import flow, flows, needs, resource
+
+
+@resource
+def model() -> tuple[int, bytes]:
+    return os.getpid(), os.urandom(8)
+
+
+@flow(isolation="process", max_concurrency=1)
+def embed(texts: list[int], *, model: tuple[int, bytes] = needs(model)) -> list[tuple[int, bytes]]:
+    return [model] * len(texts)
+
+
+@flow
+def look_up(_: int, *, model: tuple[int, bytes] = needs(model)) -> tuple[int, bytes]:
+    return model
+
+
+models = flow(flows.parallel([look_up, embed.batch(4, 0.001)]), name="models")
 
 
 @flow

@@ -22,6 +22,7 @@ from tests.distributed.backend_flows import (
     die_once,
     doubled,
     fail_at,
+    models,
     square,
     wait_for,
 )
@@ -67,6 +68,15 @@ async def test_an_error_names_its_task(coordinator: Coordinator) -> None:
         async with aclosing(coordinator.map(fail_at, range(100))) as results:
             assert [result async for result in results] == []
     assert any("task 37 of flow 'fail_at'" in note for note in caught.value.__notes__)
+
+
+async def test_a_worker_keeps_its_resources_and_the_process_of_a_stage_between_tasks(
+    coordinator: Coordinator,
+) -> None:
+    found = [await coordinator.execute(models, n) for n in range(8)]
+    in_workers, in_stages = ({tuple(pair[at]) for pair in found} for at in (0, 1))
+    assert len(in_workers) == len(dict(in_workers)) == len(in_stages) <= 2
+    assert dict(in_workers).keys().isdisjoint(dict(in_stages))
 
 
 class Unloadable:

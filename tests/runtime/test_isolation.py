@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from typing import Any
 
 import pytest
@@ -19,32 +20,34 @@ def apart(value: Any) -> Any:
     return value
 
 
+def isolation_of(chosen, asked, default="inline"):
+    resolver = IsolationResolver("engine", default, None, time.monotonic, has_threads=True)
+    return resolver.placement_of(chosen, asked).isolation
+
+
 def test_the_call_decides_before_the_flow_and_the_flow_before_the_engine() -> None:
-    routes = IsolationResolver("engine", "inline")
-    assert routes.isolation_of(apart, "thread") == "thread"
-    assert routes.isolation_of(apart, None) == "process"
-    assert routes.isolation_of(add, None) == "inline"
+    assert isolation_of(apart, "thread") == "thread"
+    assert isolation_of(apart, None) == "process"
+    assert isolation_of(add, None) == "inline"
 
 
 def test_auto_in_the_call_overrides_flow_and_engine() -> None:
-    routes = IsolationResolver("engine", "inline")
-    assert routes.isolation_of(apart, "auto") == "thread"
-    assert routes.isolation_of(add_async, "auto") == "loop"
+    assert isolation_of(apart, "auto") == "thread"
+    assert isolation_of(add_async, "auto") == "loop"
 
 
 def test_an_async_flow_cannot_run_inline() -> None:
     with pytest.raises(WrongIsolation):
-        IsolationResolver("engine", "inline").isolation_of(add_async, None)
+        isolation_of(add_async, None)
 
 
 def test_objects_of_the_wrong_type_are_rejected() -> None:
-    routes = IsolationResolver("engine", "auto")
     not_a_flow: Any = [add]
     with pytest.raises(ConfigError, match="expected a flow"):
-        routes.isolation_of(not_a_flow, None)
+        isolation_of(not_a_flow, None)
     not_a_name: Any = ["thread"]
     with pytest.raises(ConfigError, match="isolation"):
-        routes.isolation_of(add, not_a_name)
+        isolation_of(add, not_a_name)
 
 
 async def test_a_timeout_that_cannot_stop_its_flow_is_logged_once(

@@ -24,6 +24,9 @@ from holon_actors import (
     ShutdownReport,
     Terminated,
     flow,
+    flows,
+    needs,
+    resource,
 )
 from holon_actors.testing import (
     FaultPlan,
@@ -113,6 +116,25 @@ def test_an_engine_is_simulated_too() -> None:
             return list(results), sim.time()
 
     assert Simulation(1).run(scenario) == ([1, 2, 3, 4], 200)
+
+
+@pytest.mark.parametrize("isolation", ["auto", "thread", "process"])
+def test_sync_flows_and_stages_run_on_the_simulated_loop_with_their_overrides(isolation) -> None:
+    model = resource(lambda: open("weights", "w"))  # noqa: PTH123, SIM115
+
+    @flow(isolation=isolation, max_concurrency=1)
+    def embed(numbers: list[int], model=needs(model)) -> list[int]:
+        return [number * model for number in numbers]
+
+    async def scenario(sim: Simulation) -> tuple[list[Any], float]:
+        batched = embed.batch(8, 5.0)
+        async with Engine(system=sim.node("web")) as engine:
+            calls = [engine.submit(batched, 1), engine.submit(batched, 2)]
+            calls.append(engine.submit(flows.parallel([embed, embed]).retry(1), [3]))
+            return list(await asyncio.gather(*calls)), sim.time()
+
+    with model.override(10):
+        assert Simulation(1).run(scenario) == ([10, 20, [[30], [30]]], 5.0)
 
 
 @pytest.mark.parametrize("dispatcher", ["thread", "process"])

@@ -5,9 +5,10 @@ A comment T has the type that mypy reveals, a comment E the code of the expected
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Iterator
 from typing import reveal_type
 
-from holon_actors import flows
+from holon_actors import flows, needs, resource
 from holon_actors.flows import Flow, flow
 
 
@@ -166,3 +167,29 @@ reveal_type(flows.repeat(inc, 3))  # T: SyncFunction[[x: int], int, int]
 reveal_type(flows.loop(inc, is_even))  # T: SyncFlow[int, int]
 reveal_type(flows.constant("a"))  # T: SyncFlow[object, str]
 flows.retry(inc) | slug  # E: operator
+
+
+# A parameter with `needs` is checked against its resource, and is no input of the flow.
+@resource
+def words() -> Iterator[list[str]]:
+    yield []
+
+
+@resource(scope="call")
+async def session() -> AsyncIterator[bytes]:
+    yield b""
+
+
+@flow(isolation="process", max_concurrency=2)
+def known(texts: list[str], *, words: list[str] = needs(words)) -> list[bool]:
+    return [text in words for text in texts]
+
+
+@flow
+async def mistaken(text: str, *, session: str = needs(session)) -> str:  # E: assignment
+    return text
+
+
+reveal_type(needs(words))  # T: list[str]
+reveal_type(known.batch(8, 0.1))  # T: AsyncFlow[str, bool]
+reveal_type((show | known.batch(8, 0.1)).apply(1))  # T: Coroutine[Any, Any, bool]

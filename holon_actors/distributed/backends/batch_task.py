@@ -7,6 +7,7 @@ that it gets. So flows run there as they do on a `Worker`.
 from __future__ import annotations
 
 import asyncio
+import atexit
 import logging
 from collections import OrderedDict
 from collections.abc import Callable
@@ -31,6 +32,7 @@ Answers = list[BatchAnswer]
 
 _CONCURRENCY = 10_000  # the cluster limits how many batches come at a time
 _TIMEOUT_S = 86_400.0  # of a batch without a time limit
+_CLOSE_S = 30.0
 _FLOWS_MAX = 64  # that are kept loaded
 _LOOK_S = 0.2  # how often to look whether a batch was cancelled
 
@@ -65,6 +67,7 @@ class _Host:
         self._loop = asyncio.new_event_loop()
         Thread(target=self._loop.run_forever, name="holon-tasks", daemon=True).start()
         self._engine = asyncio.run_coroutine_threadsafe(self._start(), self._loop).result()
+        atexit.register(self._close)
         self._capture = LogCapture()
         logging.getLogger().addHandler(self._capture)
         self._lock = Lock()
@@ -75,6 +78,11 @@ class _Host:
         engine = Engine(max_concurrency=_CONCURRENCY, name="cluster")
         await engine.start()
         return engine
+
+    def _close(self) -> None:
+        """Close the resources of the flows, if the cluster lets this process exit in order."""
+        closing = asyncio.run_coroutine_threadsafe(self._engine.shutdown(0.0), self._loop)
+        closing.result(_CLOSE_S)
 
     def run(self, batch: RunBatch, code: Packed, is_cancelled: Callable[[], bool]) -> Answers:
         """Run a batch. Blocks until it is done."""

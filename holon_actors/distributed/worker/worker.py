@@ -98,7 +98,7 @@ class Worker(FlowHost):
             raise
 
     async def _start(self) -> None:
-        await self._start_engine()
+        await self._start_engine(served.flow for served in self._catalog)
         server = flow_server(
             self._catalog,
             self._engine,
@@ -129,8 +129,10 @@ class Worker(FlowHost):
             if self._actor is not None:
                 await give_last_notice(self._actor, WorkerLeaving())
         finally:
-            await self._end_engine()
-            await self._release_system(self._actor)
+            try:
+                await self._end_engine()
+            finally:
+                await self._release_system(self._actor)
 
 
 def _slots_of(engine: Engine | None) -> int:

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, ClassVar, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows.combinators._group import first_of, first_success, gather_all
 from holon_actors.flows.combinators._types import A, B, C, D, FunctionOf
+from holon_actors.flows.combinators.group import first_of, first_success, gather_all
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
@@ -37,17 +38,24 @@ class ParallelBody(Body):
         named = zip(self.names, self.branches, strict=True)
         return tuple(Part(f".{name}", branch) for name, branch in named)
 
+    @property
+    def stays_in_engine(self) -> bool:
+        """True, so that each branch gets its own thread or process."""
+        return True
+
     def _collect(self, results: list[Any]) -> Any:
         return results if self.names is None else dict(zip(self.names, results, strict=True))
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         calls = wiring.calls
-        collect = self._collect
+        collect, together = self._collect, wiring.together
 
         def run(value: Any) -> Any:
             return collect([call(value) for call in calls])
 
-        return run
+        if together is None:
+            return run
+        return lambda value: collect(together(enumerate(partial(call, value) for call in calls)))
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         calls = wiring.calls
@@ -133,6 +141,11 @@ class RaceBody(Body):
         """The branches, selected by number."""
         return tuple(Part(f"[{at}]", branch) for at, branch in enumerate(self.branches))
 
+    @property
+    def stays_in_engine(self) -> bool:
+        """True if the branches run concurrently."""
+        return self.is_async
+
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         calls = wiring.calls
 
@@ -207,6 +220,11 @@ class SplitBody(Body):
         """The edges from the splitter to every branch."""
         return ((0, at + 1) for at in range(len(self.branches)))
 
+    @property
+    def stays_in_engine(self) -> bool:
+        """True, so that each branch gets its own thread or process."""
+        return True
+
     def _inputs(self, pieces: Any) -> Sequence[Any]:
         wanted, name = len(self.branches), self.splitter.label
         if not isinstance(pieces, list | tuple):
@@ -223,6 +241,8 @@ class SplitBody(Body):
 
         def run(value: Any) -> Any:
             pieces = self._inputs(divide(value))
+            if wiring.together is not None:
+                return wiring.together(enumerate(map(partial, calls, pieces), 1))
             return [call(piece) for call, piece in zip(calls, pieces, strict=True)]
 
         return run

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from threading import Event, Lock, get_ident
@@ -21,6 +21,8 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
+from holon_actors.flows.running import current_caller
+from holon_actors.flows.stages import StageCancelled
 from holon_actors.typed_values.setting_checks import (
     check_finite_seconds,
     check_integer,
@@ -81,10 +83,19 @@ class MemoizeBody(Body):
         """The flow whose results are cached."""
         return (Part("", self.flow),)
 
+    @property
+    def stays_in_engine(self) -> bool:
+        """True, as all calls share the cache."""
+        return True
+
     def details(self) -> dict[str, Any]:
         return {"ttl": self.ttl_s, "max_size": self.size_max}
 
     def _key(self, value: Any, label: str) -> Hashable:
+        """Return the key of a result. Each authenticated caller has results of its own."""
+        return current_caller.get(), self._key_of_input(value, label)
+
+    def _key_of_input(self, value: Any, label: str) -> Hashable:
         if self.key is not None:
             call = bind_input(f"{label}(key=...)", self._key_parameters, value)
             return self.key(*call.args, **call.kwargs)
@@ -114,7 +125,12 @@ class MemoizeBody(Body):
             if computation.owner == get_ident():
                 # The computation needs its own result: recurse, as without a cache.
                 return call(value)
-            return _outcome(computation)
+            computation.done.wait()
+            if isinstance(computation.error, StageCancelled):  # only its own caller has given up
+                return run(value)
+            if computation.error is not None:
+                raise computation.error
+            return computation.value
 
         return run
 
@@ -135,7 +151,7 @@ class MemoizeBody(Body):
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         from asyncio import get_running_loop  # noqa: PLC0415
 
-        from holon_actors.flows._shared import SharedRun, Slot  # noqa: PLC0415
+        from holon_actors.flows._shared import SharedRun, Slot, start_for  # noqa: PLC0415
 
         (call,) = wiring.calls
         label = wiring.label
@@ -168,18 +184,13 @@ class MemoizeBody(Body):
                 return await call(value)  # its own result: recurse, as without a cache
             if slot is None:
                 slot = here[key] = Slot()
-                slot.open = SharedRun(compute(key, value, slot), partial(forget, key, slot))
+                work = partial(compute, key, value, slot)
+                task = start_for([copy_context()], work, open_ended=True)
+                slot.open = SharedRun(task, partial(forget, key, slot))
             assert slot.open is not None
             return await slot.open.wait()
 
         return run
-
-
-def _outcome(computation: _Computation) -> Any:
-    computation.done.wait()
-    if computation.error is not None:
-        raise computation.error
-    return computation.value
 
 
 @overload

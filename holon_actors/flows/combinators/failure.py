@@ -19,6 +19,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.results import Err, Ok
+from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.typed_values.setting_checks import (
     check_finite_seconds,
     check_integer,
@@ -313,7 +314,9 @@ def handled(f: Flow[Any, Any], handler: Flow[Any, Any]) -> Any:
     """Return `f` under its own name, with `handler` for its errors. Implements
     `flow(on_error=...)`.
     """
-    return build(HandledBody(f, handler), f.meta)
+    # The settings are those of the whole, so that the handler runs where the function does.
+    inner = build(f.body, f.given_meta, NO_SETTINGS) if f.settings != NO_SETTINGS else f
+    return build(HandledBody(inner, handler), f.meta, f.settings)
 
 
 @dataclass(frozen=True, eq=False, repr=False)

@@ -10,16 +10,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows._run import extend_path
-from holon_actors.flows.combinators._group import gather_all
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
+from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
+from holon_actors.flows.wiring import extend_path
 from holon_actors.typed_values.setting_checks import check_integer
 
 
@@ -45,12 +46,22 @@ class MapBody(Body):
         """The flow that runs on each item."""
         return (Part("", self.flow),)
 
+    @property
+    def stays_in_engine(self) -> bool:
+        """True, so that items get their own threads or processes."""
+        return True
+
     def details(self) -> dict[str, Any]:
         return {} if self.concurrency is None else {"concurrency": self.concurrency}
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        label = wiring.label
+        label, together = wiring.label, wiring.together
         (call,) = wiring.calls
+        if together is not None:
+            each = _each_sync(wiring, self.flow)
+            return lambda value: together(
+                (0, partial(each, at, item)) for at, item in enumerate(items_of(value, label))
+            )
 
         def run(value: Any) -> Any:
             results: list[Any] = []
@@ -66,7 +77,6 @@ class MapBody(Body):
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        label = wiring.label
         label, limit = wiring.label, self.concurrency
         each = _each_async(wiring, self.flow)
 

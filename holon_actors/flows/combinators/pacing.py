@@ -10,7 +10,9 @@ flows that were made with the same arguments, do not affect each other.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import Context, copy_context
 from dataclasses import dataclass, field
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
@@ -19,6 +21,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
+from holon_actors.flows.running import current_caller
 from holon_actors.typed_values.setting_checks import check_finite_seconds, check_integer
 
 if TYPE_CHECKING:
@@ -49,6 +52,11 @@ class PacedBody(Body):
         return Slot()
 
     @property
+    def stays_in_engine(self) -> bool:
+        """True, as all calls share the state."""
+        return True
+
+    @property
     def is_async(self) -> bool:
         """Always True, as a call may have to wait."""
         return True
@@ -62,11 +70,12 @@ class PacedBody(Body):
 class _Burst:
     """Calls in quick succession, which share one run."""
 
-    __slots__ = ("due", "run", "value")
+    __slots__ = ("callers", "due", "run", "value")
 
     def __init__(self) -> None:
         self.value: Any = None
         self.due = 0.0
+        self.callers: dict[object, Context] = {}  # those who still wait, and the last one
         self.run: SharedRun | None = None
 
 
@@ -79,31 +88,49 @@ class DebounceBody(PacedBody):
     outcome: ClassVar[int | None] = 0
     quiet_s: float
 
+    def new_state(self) -> dict[str | None, _Burst]:
+        """Return the bursts that calls can join, by the identity of their caller."""
+        return {}
+
     def details(self) -> dict[str, Any]:
         return {"seconds": self.quiet_s}
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         from asyncio import get_running_loop, sleep  # noqa: PLC0415
 
-        from holon_actors.flows._shared import SharedRun  # noqa: PLC0415
+        from holon_actors.flows._shared import SharedRun, start_for  # noqa: PLC0415
 
         (call,) = wiring.calls
-        states: PerLoop[Slot[_Burst]] = self._states
+        states: PerLoop[dict[str | None, _Burst]] = self._states
 
-        async def answer(bursts: Slot[_Burst], burst: _Burst) -> Any:
+        async def answer(burst: _Burst, close: Callable[[], None]) -> Any:
             while (left := burst.due - get_running_loop().time()) > 0:  # noqa: ASYNC110
                 await sleep(left)
-            bursts.close(burst)
-            return await call(burst.value)
+            close()
+            return await start_for([*burst.callers.values()], partial(call, burst.value))
+
+        def open_burst(bursts: dict[str | None, _Burst], caller: str | None) -> _Burst:
+            burst = bursts[caller] = _Burst()
+
+            def close() -> None:
+                if bursts.get(caller) is burst:
+                    del bursts[caller]
+
+            burst.run = SharedRun(get_running_loop().create_task(answer(burst, close)), close)
+            return burst
 
         async def run(value: Any) -> Any:
-            bursts = states.current()
-            burst = bursts.open or _Burst()
+            bursts, caller = states.current(), current_caller.get()
+            burst = bursts.get(caller) or open_burst(bursts, caller)
             burst.value, burst.due = value, get_running_loop().time() + self.quiet_s
-            if burst.run is None:
-                bursts.open = burst
-                burst.run = SharedRun(answer(bursts, burst), lambda: bursts.close(burst))
-            return await burst.run.wait()
+            ticket = object()
+            # The input of the last caller is used even if that caller is cancelled.
+            burst.callers[ticket] = burst.callers[None] = copy_context()
+            assert burst.run is not None
+            try:
+                return await burst.run.wait()
+            finally:
+                del burst.callers[ticket]
 
         return run
 
@@ -246,7 +273,7 @@ class _Batch:
     __slots__ = ("full", "inputs", "run")
 
     def __init__(self, full: Event) -> None:
-        self.inputs: dict[object, Any] = {}
+        self.inputs: dict[object, tuple[Any, Context]] = {}  # each with its caller's variables
         self.full = full
         self.run: SharedRun | None = None
 
@@ -259,16 +286,24 @@ class BatchBody(PacedBody):
     size: int
     delay_s: float
 
+    @cached_property
+    def one_call(self) -> Flow[Any, Any]:
+        """A flow with the item types of the batched function."""
+        from holon_actors.flows._batch_items import item_flow  # noqa: PLC0415
+
+        return item_flow(self.flow)
+
     def details(self) -> dict[str, Any]:
         return {"size": self.size, "delay": self.delay_s}
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         import asyncio  # noqa: PLC0415
 
-        from holon_actors.flows._shared import SharedRun  # noqa: PLC0415
+        from holon_actors.flows._batch_items import item_check  # noqa: PLC0415
+        from holon_actors.flows._shared import SharedRun, start_for  # noqa: PLC0415
 
         (call,) = wiring.calls
-        label = wiring.label
+        label, check = wiring.label, item_check(self.one_call)
         states: PerLoop[Slot[_Batch]] = self._states
 
         async def answer(batches: Slot[_Batch], batch: _Batch) -> dict[object, Any]:
@@ -277,22 +312,25 @@ class BatchBody(PacedBody):
                     await batch.full.wait()
             except TimeoutError:
                 batches.close(batch)
-            tickets, inputs = list(batch.inputs), list(batch.inputs.values())
-            outputs = _list_of(label, await call(inputs), len(inputs))
-            return dict(zip(tickets, outputs, strict=True))
+            tickets = list(batch.inputs)
+            inputs, callers = zip(*batch.inputs.values(), strict=True)
+            outputs = await start_for(callers, partial(call, list(inputs)))
+            return dict(zip(tickets, _list_of(self.flow.label, outputs, len(inputs)), strict=True))
 
         def open_batch(batches: Slot[_Batch]) -> _Batch:
             batch = batches.open = _Batch(asyncio.Event())
-            batch.run = SharedRun(answer(batches, batch), lambda: batches.close(batch))
+            task = asyncio.get_running_loop().create_task(answer(batches, batch))
+            batch.run = SharedRun(task, lambda: batches.close(batch))
             return batch
 
         async def run(value: Any) -> Any:
+            item = check(single(value, label))
             batches = states.current()
             batch = batches.open
             if batch is None:
                 batch = open_batch(batches)
             ticket = object()
-            batch.inputs[ticket] = single(value, label)
+            batch.inputs[ticket] = item, copy_context()
             if len(batch.inputs) == self.size:
                 batches.close(batch)
                 batch.full.set()
@@ -327,6 +365,10 @@ def batch(f: Callable[..., Any], size: int, delay: float) -> Any:
     `f` runs when `size` inputs have arrived, or `delay` seconds after the first input of the batch.
     Each caller gets the result for its own input; if `f` fails, every caller gets the error. The
     input of a caller that is cancelled before the run is left out. Batches may overlap.
+
+    A call has the item type of `f`, so that `list[A] -> list[B]` gives `A -> B`, and an invalid
+    input fails alone. `f` sees only the context values on which all its callers agree, and has the
+    latest of their deadlines.
 
     Args:
         f: a flow or function that takes a list of inputs and returns a list of as many results, in

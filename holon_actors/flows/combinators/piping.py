@@ -11,10 +11,10 @@ from itertools import pairwise
 from typing import Any, ClassVar, TypeVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows._run import extend_path
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build
+from holon_actors.flows.wiring import extend_path
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -41,6 +41,11 @@ class PipeBody(Body):
     outcome: ClassVar[int | None] = -1
     stages: tuple[Flow[Any, Any], ...]
 
+    @property
+    def first(self) -> int:
+        """The number of the first stage in paths."""
+        return 0
+
     def __post_init__(self) -> None:
         found = any(stage.is_async for stage in self.stages)
         self.__dict__["_is_async"] = found
@@ -53,7 +58,7 @@ class PipeBody(Body):
     @property
     def parts(self) -> tuple[Part, ...]:
         """The stages, selected by number."""
-        return tuple(Part(f"[{at}]", stage) for at, stage in enumerate(self.stages))
+        return tuple(Part(f"[{at}]", stage) for at, stage in enumerate(self.stages, self.first))
 
     @property
     def links(self) -> Iterable[tuple[int, int]]:
@@ -71,7 +76,7 @@ class PipeBody(Body):
                 for at, call in stages:  # noqa: B007  read by the handler
                     value = call(value)
             except Exception as error:
-                extend_path(error, f"{label}[{at}]/", self.stages[at])
+                extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
                 raise
             return value
 
@@ -88,11 +93,24 @@ class PipeBody(Body):
                 for at, call in stages:  # noqa: B007  read by the handler
                     value = await call(value)
             except Exception as error:
-                extend_path(error, f"{label}[{at}]/", self.stages[at])
+                extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
                 raise
             return value
 
         return run
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class SegmentBody(PipeBody):
+    """Adjacent stages of a pipe that an engine runs in one thread or process."""
+
+    is_node: ClassVar[bool] = False
+    offset: int
+
+    @property
+    def first(self) -> int:
+        """The number of the first stage in the whole pipe."""
+        return self.offset
 
 
 @overload

@@ -19,6 +19,7 @@ from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import CallArguments, bind_input, read_parameters
+from holon_actors.flows.running import current_caller
 from holon_actors.typed_values.units import parse_duration
 
 if TYPE_CHECKING:
@@ -63,6 +64,11 @@ class StoredBody(Body):
         """The flow whose results are kept."""
         return (Part("", self.flow),)
 
+    @property
+    def stays_in_engine(self) -> bool:
+        """True, as the store is connected to the engine's event loop."""
+        return True
+
     def details(self) -> dict[str, Any]:
         return {"ttl": self.ttl_s, "store": type(self.store).__name__}
 
@@ -79,8 +85,10 @@ class StoredBody(Body):
             return self.key(*bound.args, **bound.kwargs)
 
         async def run(value: Any) -> Any:
-            shown = key_of(value)
-            return await self.store.cached(name, shown, self.ttl_s, lambda: call(value))
+            shown, caller = key_of(value), current_caller.get()
+            # Each authenticated caller has results of its own.
+            own = name if caller is None else f"{name} for {caller!r}"
+            return await self.store.cached(own, shown, self.ttl_s, lambda: call(value))
 
         return run
 

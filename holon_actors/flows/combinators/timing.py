@@ -33,6 +33,11 @@ class TimeoutBody(Body):
         """The flow that is limited."""
         return (Part("", self.flow),)
 
+    @property
+    def stays_in_engine(self) -> bool:
+        """True, so that the limit can stop a process."""
+        return True
+
     def details(self) -> dict[str, Any]:
         return {"seconds": self.limit_s}
 

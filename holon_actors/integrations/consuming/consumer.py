@@ -66,7 +66,7 @@ class Consumer(FlowServing):
         # An engine that the consumer has started has stopped with it.
         check_first_start(type(self).__name__, has_started=self._started_engine)
         self._has_drained = False
-        await self._start_engine()
+        await self._start_engine([self._settings.flow])
         if self._has_drained:  # it was stopped meanwhile
             await self._end_engine()
             return

@@ -18,7 +18,7 @@ from typing import Any
 from google.protobuf import descriptor_pb2, struct_pb2
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows.schema import item_schema
+from holon_actors.flows.schema import item_schema, output_schema
 from holon_actors.integrations.grpc.field_types import FieldTypes, json_name, names_fit
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.serving import Catalog, ServedFlow
@@ -74,7 +74,11 @@ def file_of(service: str, methods: Mapping[str, ServedFlow]) -> tuple[Any, set[s
         types = FieldTypes(package, request)
         types.add(fields.schemas, fields.required)
         nullable |= types.nullable
-        result = item_schema(served.flow) if served.streams else served.flow.output_schema()
+        result = (
+            item_schema(served.flow)
+            if served.streams
+            else output_schema(served.flow, batch_items=False)
+        )
         reply = made.message_type.add(name=f"{name}Reply")
         FieldTypes(package, reply, is_reply=True).add({"result": result or {}}, {"result"})
         described.method.add(

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.flows.inputs import Parameters
+from holon_actors.flows.schema import input_schema
 from holon_actors.flows.shape import entry_of
 from holon_actors.serving import ServedFlow
 
@@ -31,9 +32,10 @@ class RequestFields:
     @classmethod
     def of(cls, served: ServedFlow) -> RequestFields:
         """Return the fields for a flow."""
-        body: Any = entry_of(served.flow).body
+        # A batch takes any `Value`, as the clients that were generated for it expect.
+        body: Any = entry_of(served.flow, batch_items=False).body
         parameters: Parameters | None = getattr(body, "parameters", None)
-        schema = served.flow.input_schema() or {}
+        schema = input_schema(served.flow, batch_items=False) or {}
         if parameters is None:  # the flow begins with a composition
             return cls({"value": schema}, frozenset({"value"}), is_named=False)
         if parameters.shape == "none":

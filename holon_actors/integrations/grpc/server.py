@@ -96,7 +96,7 @@ class GrpcServer(FlowServing):
         async with self._changing:
             check_first_start("GrpcServer", has_started=self._listener is not None)
             _check_free(self.host, self.port)
-            await self._start_engine()
+            await self._start_engine(served.flow for served in self._catalog)
             try:
                 await self._listen()
             except BaseException:

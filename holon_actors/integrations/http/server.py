@@ -196,7 +196,7 @@ class HttpServer(FlowServing):
         async with self._starting:
             if self._app is not None:
                 return self._app
-            await self._start_engine()
+            await self._start_engine(served.flow for served in self._catalog)
             if self._given_engine is None and self._runner is None:
                 self._keeper = _ending_with_loop(self._engine)
                 await anext(self._keeper)
@@ -325,9 +325,11 @@ class HttpServer(FlowServing):
             if self._runner is not None:
                 await self._runner.cleanup()
         finally:
-            await self._end_engine()
-            if self._keeper is not None:
-                await self._keeper.aclose()
+            try:
+                await self._end_engine()
+            finally:
+                if self._keeper is not None:
+                    await self._keeper.aclose()
 
     async def _rest(self) -> None:
         """Stop at the end of an ASGI application. It may be started again, as tests do."""

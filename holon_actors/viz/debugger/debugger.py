@@ -12,7 +12,7 @@ from holon_actors.flows import Flow, coerce_input
 from holon_actors.viz.debugger.breakpoints import Breakpoint
 from holon_actors.viz.debugger.control import Control
 from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning
-from holon_actors.viz.debugger.launching import Launched, place_of
+from holon_actors.viz.debugger.launching import Launched
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
 from holon_actors.viz.debugger.pausing import PausingRunner, Release
 from holon_actors.viz.debugger.recording import Recording
@@ -42,7 +42,6 @@ class Debugger:
     def __init__(self, flow: Flow[Any, Any], *, history_limit: int = 10_000) -> None:
         if not isinstance(flow, Flow):
             raise ConfigError(f"Debugger({flow!r}): expected a flow; create one with flow(...)")
-        place_of(flow)
         self.flow = flow
         self._history_limit = history_limit
         self._breakpoints: list[Breakpoint] = []

@@ -12,8 +12,8 @@ from typing import Any
 
 from holon_actors.flows import Flow, current_clock, using_clock
 from holon_actors.flows.clock import time_limits
+from holon_actors.flows.stages import summary_of
 from holon_actors.flows.stepping import stepped
-from holon_actors.runtime import WrongIsolation
 from holon_actors.util.interrupts import is_from_user
 from holon_actors.viz.debugger.loop_calls import attempt, current_loop_calls
 from holon_actors.viz.debugger.paused_time import PausedClock
@@ -25,14 +25,11 @@ Ended = Callable[[bool, Any], None]  # (True, result) or (False, error), on the 
 
 
 def place_of(flow: Flow[Any, Any]) -> str:
-    """Return "loop" or "thread". Raises `WrongIsolation` for a flow of another process."""
-    isolation = flow.meta.isolation
-    if isolation == "process":
-        reason = "the debugger works in one process only; debug flow.with_meta(isolation='thread')"
-        raise WrongIsolation(flow.meta.name, isolation, reason)
+    """Return "loop" or "thread". A thread stands for a process, as the debugger sees no other."""
+    isolation = flow.settings.isolation
     if isolation == "auto":
-        return "loop" if flow.is_async else "thread"
-    return "thread" if isolation == "thread" else "loop"
+        isolation = summary_of(flow).place or ("loop" if flow.is_async else "thread")
+    return "thread" if isolation in ("thread", "process") else "loop"
 
 
 class Launched:

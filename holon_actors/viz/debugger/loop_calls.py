@@ -24,8 +24,11 @@ Outcome = tuple[bool, Any]  # (True, result) or (False, error)
 class LoopCalls:
     """Calls functions on an event loop, for a thread that waits for them."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, context: Context, takes_functions: bool
+    ) -> None:
         self._context = context
+        self.takes_functions = takes_functions  # else they run in the thread, as they block
         self.loop = loop
 
     def call(self, function: Callable[[Any], Any], value: Any) -> Any:
@@ -50,7 +53,9 @@ class LoopCalls:
 current_loop_calls: ContextVar[LoopCalls | None] = ContextVar("holon_debug_loop", default=None)
 
 
-async def run_in_thread(call: Callable[[Any], Any], value: Any) -> Any:
+async def run_in_thread(
+    call: Callable[[Any], Any], value: Any, *, functions_on_loop: bool = True
+) -> Any:
     """Run a synchronous composition in a thread of its own, with its functions on this loop.
 
     A cancellation is raised after the composition has ended, as without a debugger.
@@ -60,7 +65,7 @@ async def run_in_thread(call: Callable[[Any], Any], value: Any) -> Any:
     ended: asyncio.Future[Outcome] = loop.create_future()
 
     def work() -> None:
-        current_loop_calls.set(LoopCalls(loop, context))
+        current_loop_calls.set(LoopCalls(loop, context, functions_on_loop))
         outcome = attempt(call, value)
         with suppress(RuntimeError):  # the loop has closed, and no caller is left
             loop.call_soon_threadsafe(ended.set_result, outcome)

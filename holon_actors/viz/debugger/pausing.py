@@ -68,7 +68,7 @@ class PausingRunner:
         """Run a synchronous node, and block its thread while it is paused."""
         run = self._begin(path, flow, value)
         loop_calls = current_loop_calls.get()
-        if loop_calls is not None and run.is_leaf:
+        if loop_calls is not None and loop_calls.takes_functions and run.is_leaf:
             call = partial(loop_calls.call, call)
         try:
             self._block(self._enter(run))
@@ -110,6 +110,11 @@ class PausingRunner:
     async def run_beside(self, call: Callable[[Any], Any], value: Any) -> Any:
         """Run a synchronous composition in a thread, where its nodes may block."""
         return await run_in_thread(call, value)
+
+    async def run_apart(self, call: Callable[[Any], Any], value: Any, *, is_async: bool) -> Any:
+        """Run a stage in a thread, functions included."""
+        work = partial(_on_own_loop, call) if is_async else call
+        return await run_in_thread(work, value, functions_on_loop=False)
 
     # --- reports ---
 
@@ -191,6 +196,11 @@ class PausingRunner:
             self._control.withdraw(pause)
             pause.run._fail(error)
         self._changed()
+
+
+def _on_own_loop(call: Callable[[Any], Any], value: Any) -> Any:
+    time_limits.set(())  # those around it belong to another event loop
+    return asyncio.run(call(value))
 
 
 def _go_on(pause: Pause[Release]) -> None:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 from contextvars import ContextVar
 from typing import Any
 
 import pytest
 
-from holon_actors import FlowInputError, WrongIsolation, flow, flows
+from holon_actors import FlowInputError, flow, flows, needs, resource
 from holon_actors.errors import ConfigError
 from holon_actors.flows import SystemClock, using_clock
 from holon_actors.flows.clock import time_limits
@@ -403,8 +404,29 @@ async def test_wrong_use_is_refused_with_the_reason() -> None:
     await debugger.stop()
 
 
-def test_a_flow_of_another_process_is_refused_with_the_way_out() -> None:
-    with pytest.raises(WrongIsolation, match="isolation='thread'"):
-        Debugger(inc.with_meta(isolation="process"))
+async def test_a_stage_with_process_isolation_is_debugged_in_a_thread_with_its_resources() -> None:
+    log = []
+
+    @resource
+    def model():
+        yield 10
+        log.append("closed")
+
+    @flow(isolation="process")
+    def embed(x, model=needs(model)):
+        return x * model, os.getpid(), threading.current_thread() is threading.main_thread()
+
+    async def first(x):
+        return x
+
+    debugger = Debugger(first | embed)
+    debugger.set_breakpoint("embed")
+    await debugger.run(1)
+    debugger.edit(2)
+    await debugger.resume()
+    assert (debugger.result, log) == ((20, os.getpid(), False), ["closed"])
+
+
+def test_only_a_flow_can_be_debugged() -> None:
     with pytest.raises(ConfigError, match="expected a flow"):
         Debugger(len)  # type: ignore[arg-type]

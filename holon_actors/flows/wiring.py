@@ -13,9 +13,25 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows._body import AsyncCall, Part, SyncCall, Wiring, lift
 from holon_actors.flows.errors import add_note, failure_path, set_failure_path
 from holon_actors.flows.probe import active_probe
+from holon_actors.flows.stages import summary_of
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
+
+__all__ = [
+    "Part",
+    "Wiring",
+    "child_path",
+    "compile_plain",
+    "compile_traced",
+    "extend_path",
+    "lifted",
+    "locate_async",
+    "locate_sync",
+    "located",
+    "reported",
+    "rooted",
+]
 
 
 def compile_plain(flow: Flow[Any, Any]) -> SyncCall | AsyncCall:
@@ -32,35 +48,62 @@ def compile_traced(flow: Flow[Any, Any], path: str) -> SyncCall | AsyncCall:
     """
     body, label = flow.body, flow.label
     wiring = Wiring(label, [_traced_part(flow, part, path) for part in body.parts])
-    if body.is_async:
-        return _report_async(body.asynchronous(wiring), flow, path)
-    return _report_sync(body.sync(wiring), flow, path)
+    return reported(body.asynchronous(wiring) if body.is_async else body.sync(wiring), flow, path)
 
 
-def _sync_part(parent: Flow[Any, Any], part: Part) -> SyncCall:
-    if parent.body.locates:
-        return part.flow.compiled
-    return locate_sync(part.flow.compiled, f"{parent.label}{part.selector}/", part.flow)
+def reported(call: SyncCall, flow: Flow[Any, Any], path: str) -> SyncCall:
+    """Return the callable of a node as one that reports the node to the active probe."""
+    if not flow.body.is_node:
+        return call
+    return _report_async(call, flow, path) if flow.is_async else _report_sync(call, flow, path)
 
 
-def _async_part(parent: Flow[Any, Any], part: Part) -> AsyncCall:
-    call: Any = part.flow.compiled
-    if parent.body.locates:
-        return call if part.flow.is_async else lift(call)
-    prefix = f"{parent.label}{part.selector}/"
-    if part.flow.is_async:
-        return locate_async(call, prefix, part.flow)
-    return lift(locate_sync(call, prefix, part.flow))
+def _sync_part(parent: Flow[Any, Any], part: Part) -> Any:
+    return located(part.flow.compiled, parent, part, is_async=False)
+
+
+def _async_part(parent: Flow[Any, Any], part: Part) -> Any:
+    child = part.flow
+    if child.is_async or not summary_of(child).resources:
+        call = located(child.compiled, parent, part, is_async=child.is_async)
+        return call if child.is_async else lift(call)
+    return located(lifted(child.compiled, child), parent, part, is_async=True)
 
 
 def _traced_part(parent: Flow[Any, Any], part: Part, parent_path: str) -> Any:
     child = part.flow
     call: Any = compile_traced(child, child_path(parent_path, part))
-    if not parent.body.locates:
-        prefix = f"{parent.label}{part.selector}/"
-        locate: Any = locate_async if child.is_async else locate_sync
-        call = locate(call, prefix, child)
-    return call if child.is_async or not parent.is_async else lift(call)
+    if parent.is_async and not child.is_async:
+        call = lifted(call, child)
+    return located(call, parent, part, is_async=parent.is_async)
+
+
+def lifted(call: SyncCall, flow: Flow[Any, Any]) -> AsyncCall:
+    """Return the callable of a sync flow as an awaitable one. It waits for the flow's resources
+    first, which the flow itself could do only by blocking the event loop.
+    """
+    needed = summary_of(flow).resources
+    if not needed:
+        return lift(call)
+    from holon_actors.flows.resource_set import current_resources  # noqa: PLC0415
+
+    async def run(value: Any) -> Any:
+        resources = current_resources()
+        if resources is not None:
+            await resources.open_all_async(needed, flow.label)
+        return call(value)
+
+    return run
+
+
+def located(call: Any, parent: Flow[Any, Any], part: Part, *, is_async: bool) -> Any:
+    """Return the callable of a part as one that adds the part to the path of its failures, unless
+    the parent does that.
+    """
+    if parent.body.locates:
+        return call
+    locate: Any = locate_async if is_async else locate_sync
+    return locate(call, f"{parent.label}{part.selector}/", part.flow)
 
 
 def child_path(parent_path: str, part: Part) -> str:
@@ -71,27 +114,27 @@ def child_path(parent_path: str, part: Part) -> str:
 def locate_sync(call: SyncCall, prefix: str, child: Flow[Any, Any]) -> SyncCall:
     """Return `call` with `prefix` added to the path of its failures."""
 
-    def located(value: Any) -> Any:
+    def run(value: Any) -> Any:
         try:
             return call(value)
         except Exception as error:
             extend_path(error, prefix, child)
             raise
 
-    return located
+    return run
 
 
 def locate_async(call: AsyncCall, prefix: str, child: Flow[Any, Any]) -> AsyncCall:
     """Return `call` with `prefix` added to the path of its failures."""
 
-    async def located(value: Any) -> Any:
+    async def run(value: Any) -> Any:
         try:
             return await call(value)
         except Exception as error:
             extend_path(error, prefix, child)
             raise
 
-    return located
+    return run
 
 
 def extend_path(error: Exception, prefix: str, child: Flow[Any, Any]) -> None:
@@ -118,7 +161,7 @@ def note_path(error: BaseException, flow: Flow[Any, Any]) -> None:
 def _report_sync(call: SyncCall, flow: Flow[Any, Any], path: str) -> SyncCall:
     is_leaf = not flow.body.parts
 
-    def reported(value: Any) -> Any:
+    def run(value: Any) -> Any:
         probe = active_probe.get()
         if probe is None:
             return call(value)
@@ -135,13 +178,13 @@ def _report_sync(call: SyncCall, flow: Flow[Any, Any], path: str) -> SyncCall:
         probe.exit(path, flow, result)
         return result
 
-    return reported
+    return run
 
 
 def _report_async(call: AsyncCall, flow: Flow[Any, Any], path: str) -> AsyncCall:
     is_leaf = not flow.body.parts
 
-    async def reported(value: Any) -> Any:
+    async def run(value: Any) -> Any:
         probe = active_probe.get()
         if probe is None:
             return await call(value)
@@ -158,11 +201,17 @@ def _report_async(call: AsyncCall, flow: Flow[Any, Any], path: str) -> AsyncCall
         probe.exit(path, flow, result)
         return result
 
-    return reported
+    return run
 
 
 def rooted(call: Any, flow: Flow[Any, Any]) -> Any:
-    """Return `call` as an entry point: its errors have a note with the whole path."""
+    """Return `call` as an entry point: its errors have a note with the whole path, and its stages
+    share their resources.
+    """
+    if flow.body.parts and summary_of(flow).resources:
+        from holon_actors.flows._injection import with_own_resources  # noqa: PLC0415
+
+        call = with_own_resources(call, is_async=flow.is_async)
     return _rooted_async(call, flow) if flow.is_async else _rooted_sync(call, flow)
 
 

@@ -1,0 +1,79 @@
+import asyncio
+from pathlib import Path
+
+import pytest
+from search.api import add, search, split
+from search.embedding import embedder, lexical
+from search.ingest import ingest
+from search.settings import Settings, settings
+
+from holon_actors import Engine, FlowInputError, ResourceError
+
+TEXTS = {
+    "bread.txt": "Knead the dough, let it rise overnight, and bake it in a hot oven.",
+    "bicycle.md": "To mend a flat tyre, take off the wheel and patch the inner tube.",
+    "café.txt": "Le café crème se sert très chaud.",
+}
+
+
+@pytest.fixture(autouse=True)
+def database(tmp_path):
+    with settings.override(Settings(str(tmp_path / "search.db"))) as used:
+        yield used.database
+
+
+@pytest.fixture
+def without_model():
+    with embedder.override(lexical):
+        yield
+
+
+def write_texts(directory, encoding="utf-8"):
+    for name, text in TEXTS.items():
+        (directory / name).write_text(text, encoding)
+    return directory
+
+
+def test_splitting_loses_no_word():
+    text = "A title\n\n" + "word " * 250 + "\n\nThe end"
+    passages = split("long", text).passages
+    assert [len(each.split()) for each in passages] == [2, 100, 100, 52]
+    assert " ".join(passages).split() == text.split()
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+async def test_files_are_found_by_their_words(encoding, tmp_path, without_model):
+    assert await ingest(write_texts(tmp_path, encoding)) == {"documents": 3, "passages": 3}
+    (hit,) = await search("crème", limit=1)
+    assert hit.text == TEXTS["café.txt"]
+
+
+async def test_a_document_replaces_an_earlier_one_of_its_name(without_model):
+    assert await search("anything") == []
+    await add("notes", "first draft")
+    await add("notes", "second draft")
+    assert [hit.text for hit in await search("draft")] == ["second draft"]
+
+
+async def test_a_database_of_another_model_is_rejected(database, without_model):
+    await add("notes", "a draft")
+    with settings.override(Settings(database, "other")), pytest.raises(ResourceError):
+        await search("draft")
+
+
+async def test_concurrent_queries_on_an_engine_get_their_own_results(tmp_path, without_model):
+    async with Engine() as engine:
+        await engine.execute(ingest, write_texts(tmp_path))
+        found = await asyncio.gather(*(engine.submit(search, q) for q in ["dough", "tyre"] * 32))
+        with pytest.raises(FlowInputError):
+            await engine.execute(search, {"text": "dough", "limit": 0})
+    assert [Path(hits[0].document).stem for hits in found] == ["bread", "bicycle"] * 32
+
+
+@pytest.mark.model
+async def test_the_model_finds_a_text_that_shares_no_word_with_the_query(tmp_path):
+    async with Engine() as engine:
+        await engine.execute(ingest, write_texts(tmp_path))
+        for query, name in [("puncture repair", "bicycle"), ("sourdough loaf recipe", "bread")]:
+            hits = await engine.execute(search, query)
+            assert Path(hits[0].document).stem == name

@@ -1,0 +1,94 @@
+"""The type of one call of a `batch`: a function `list[A] -> list[B]` is called as `A -> B`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, MutableSequence, Sequence
+from functools import cache
+from inspect import Parameter, Signature
+from typing import Annotated, Any, get_args, get_origin
+
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.combinators.items import MapBody
+from holon_actors.flows.flow import Flow, build
+from holon_actors.flows.meta import FlowMeta
+from holon_actors.flows.schema import invalid_input
+from holon_actors.flows.shape import entry_of, outcome_of
+from holon_actors.typed_values.adapters import check_of
+from holon_actors.typed_values.hints import hints_of
+
+__all__ = ["item_check", "item_flow"]
+
+_LISTS = (list, Sequence, MutableSequence, Collection, Iterable)
+
+
+def item_flow(batched: Flow[Any, Any]) -> Flow[Any, Any]:
+    """Return a flow with the signature of one call. It only describes, and is never run."""
+    entry = entry_of(batched)
+    name, takes = _input_of(entry)
+    hints = {name: takes, "return": _result_of(outcome_of(batched))}
+    hints = {key: hint for key, hint in hints.items() if hint is not Any}
+
+    def one_call(value: Any) -> Any:
+        raise AssertionError("it only describes")
+
+    parameter = Parameter(
+        name, Parameter.POSITIONAL_OR_KEYWORD, annotation=hints.get(name, Parameter.empty)
+    )
+    returns = hints.get("return", Signature.empty)
+    one_call.__signature__ = Signature([parameter], return_annotation=returns)  # type: ignore[attr-defined]
+    one_call.__annotations__ = hints
+    made: Flow[Any, Any] = build(FunctionBody(one_call), FlowMeta(name=entry.meta.name))
+    return made
+
+
+def _input_of(entry: Flow[Any, Any]) -> tuple[str, Any]:
+    is_map = isinstance(entry.body, MapBody)
+    body = entry_of(entry.body.parts[0].flow).body if is_map else entry.body
+    if not isinstance(body, FunctionBody) or body.parameters.shape != "one":
+        return "value", Any
+    (name,) = body.parameters.inputs
+    hint = hints_of(body.function).get(name, Any)
+    return name, hint if is_map else _item_of(hint)
+
+
+def _result_of(outcome: Flow[Any, Any]) -> Any:
+    is_map = isinstance(outcome.body, MapBody)
+    body = outcome_of(outcome.body.parts[0].flow).body if is_map else outcome.body
+    if not isinstance(body, FunctionBody):
+        return Any
+    hint = hints_of(body.function).get("return", Any)
+    return hint if is_map else _item_of(hint)
+
+
+def _item_of(hint: Any) -> Any:
+    hint = _bare(hint)
+    origin, arguments = get_origin(hint), get_args(hint)
+    is_list = origin in _LISTS or (origin is tuple and arguments[1:] == (...,))
+    return arguments[0] if is_list and arguments else Any
+
+
+def _bare(hint: Any) -> Any:
+    return get_args(hint)[0] if get_origin(hint) is Annotated else hint
+
+
+def item_check(item: Flow[Any, Any]) -> Callable[[Any], Any]:
+    """Return the check of an item that is about to join a batch, whichever stage it comes from. It
+    raises `FlowInputError`.
+
+    The item may have been validated as the input of its flow, and the validators in an `Annotated`
+    must not run twice, so only the type itself is checked.
+    """
+    assert isinstance(item.body, FunctionBody)
+    (name,) = item.body.parameters.inputs
+    hint = _bare(item.body.function.__annotations__.get(name, object))
+    validator = cache(lambda: check_of(hint, keep_undeclared=True))
+
+    def check(value: Any) -> Any:
+        if hint is object or type(value) is hint:
+            return value
+        try:
+            return validator()(value)
+        except ValueError as error:
+            raise invalid_input(item.label, name, error) from error
+
+    return check

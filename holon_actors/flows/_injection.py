@@ -1,0 +1,224 @@
+"""Calls functions with their resources, and gives a direct call resources of its own."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
+from contextlib import AsyncExitStack, ExitStack, aclosing, asynccontextmanager, contextmanager
+from inspect import isasyncgen, isgenerator
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.flows._opening import Instance
+from holon_actors.flows.resource_set import (
+    ResourceSet,
+    current_resources,
+    outside_engines,
+    override_of,
+)
+from holon_actors.flows.resources import OVERRIDES, Resource
+
+if TYPE_CHECKING:
+    from holon_actors.flows._function import FunctionBody
+
+__all__ = ["injecting", "with_own_resources"]
+
+Keywords = dict[str, Any]
+
+
+class _Call:
+    """The resources of one call of a function."""
+
+    __slots__ = ("_flow", "_own", "_shared")
+
+    def __init__(self, shared: ResourceSet, flow: str) -> None:
+        shared.was_used = True
+        self._shared = shared
+        self._flow = flow
+        self._own: dict[Resource[Any], Any] = {}
+
+    def open(self, needed: dict[str, Resource[Any]], stack: ExitStack) -> Keywords:
+        """Return the instances by parameter. `stack` closes those of the scope "call"."""
+        values = {}
+        for name, each in needed.items():
+            if each.scope == "engine" or (OVERRIDES and override_of(each)):
+                values[name] = self._shared.get(each, self._flow)
+                continue
+            if each not in self._own:
+                instance = Instance(each, self.open(each.needs, stack), self._flow)
+                self._own[each] = stack.enter_context(instance)
+            values[name] = self._own[each]
+        return values
+
+    async def open_async(self, needed: dict[str, Resource[Any]], stack: AsyncExitStack) -> Keywords:
+        """Like `open`."""
+        values = {}
+        for name, each in needed.items():
+            if each.scope == "engine" or (OVERRIDES and override_of(each)):
+                values[name] = await self._shared.get_async(each, self._flow)
+                continue
+            if each not in self._own:
+                instance = Instance(each, await self.open_async(each.needs, stack), self._flow)
+                self._own[each] = (
+                    await stack.enter_async_context(instance)
+                    if each.is_async
+                    else stack.enter_context(instance)
+                )
+            values[name] = self._own[each]
+        return values
+
+
+def injecting(body: FunctionBody, flow: str) -> Callable[..., Any]:
+    """Return the function of `body` as one that takes only its inputs. A resource that is passed by
+    keyword is used instead of the declared one.
+    """
+    injector = _Injector(body, flow)
+    if body.is_generator:
+        generate = injector.generate_async if body.is_async_generator else injector.generate
+        # The items may be read in another context than that of the call.
+        return lambda *args, **kwargs: generate(current_resources(), args, kwargs)
+    return injector.call_async if body.is_async else injector.call
+
+
+class _Injector:
+    def __init__(self, body: FunctionBody, flow: str) -> None:
+        self._function = body.function
+        self._needs = body.needs
+        self._flow = flow
+        self._positional = body.parameters.positional
+        # The inputs behind a resource's parameter have to be passed by name.
+        self._by_position = body.inputs_before_resources
+
+    def _bind(
+        self, args: tuple[Any, ...], kwargs: Keywords
+    ) -> tuple[tuple[Any, ...], Keywords, dict[str, Resource[Any]]]:
+        """Return the arguments for the function, and the resources that are not among them."""
+        first = self._by_position
+        if first is not None and len(args) > first:
+            named = dict(zip(self._positional[first:], args[first:], strict=False))
+            if len(args) > len(self._positional) or named.keys() & kwargs.keys():
+                raise TypeError(
+                    f"{self._flow}() got too many positional arguments; pass a resource by keyword"
+                )
+            args, kwargs = args[:first], kwargs | named
+        if kwargs.keys().isdisjoint(self._needs):
+            return args, kwargs, self._needs
+        return args, kwargs, {name: r for name, r in self._needs.items() if name not in kwargs}
+
+    def call(self, /, *args: Any, **kwargs: Any) -> Any:
+        shared = current_resources()
+        if shared is None:
+            with _own_resources():
+                return self.call(*args, **kwargs)
+        args, kwargs, needed = self._bind(args, kwargs)
+        with ExitStack() as stack:
+            return self._function(*args, **kwargs, **_Call(shared, self._flow).open(needed, stack))
+
+    async def call_async(self, /, *args: Any, **kwargs: Any) -> Any:
+        shared = current_resources()
+        if shared is None:
+            async with _own_resources_async():
+                return await self.call_async(*args, **kwargs)
+        args, kwargs, needed = self._bind(args, kwargs)
+        async with AsyncExitStack() as stack:
+            resources = await _Call(shared, self._flow).open_async(needed, stack)
+            return await self._function(*args, **kwargs, **resources)
+
+    def generate(
+        self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords
+    ) -> Generator[Any, Any, Any]:
+        args, kwargs, needed = self._bind(args, kwargs)
+        with ExitStack() as stack:
+            if shared is None or shared.is_closed:
+                shared = ResourceSet()
+                stack.callback(shared.close)
+            resources = _Call(shared, self._flow).open(needed, stack)
+            return (yield from self._function(*args, **kwargs, **resources))
+
+    async def generate_async(
+        self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords
+    ) -> AsyncIterator[Any]:
+        args, kwargs, needed = self._bind(args, kwargs)
+        async with AsyncExitStack() as stack:
+            if shared is None or shared.is_closed:
+                shared = ResourceSet()
+                stack.push_async_callback(shared.close_async)
+            resources = await _Call(shared, self._flow).open_async(needed, stack)
+            async with aclosing(self._function(*args, **kwargs, **resources)) as items:
+                async for item in items:
+                    yield item
+
+
+# --- direct calls ---
+
+
+@contextmanager
+def _own_resources() -> Iterator[ResourceSet]:
+    own = ResourceSet()
+    token = outside_engines.set(own)
+    try:
+        yield own
+    finally:
+        outside_engines.reset(token)
+        own.close()
+
+
+@asynccontextmanager
+async def _own_resources_async() -> AsyncIterator[ResourceSet]:
+    from asyncio import get_running_loop  # noqa: PLC0415
+
+    own = ResourceSet(get_running_loop())
+    token = outside_engines.set(own)
+    try:
+        yield own
+    finally:
+        outside_engines.reset(token)
+        await own.close_async()
+
+
+def with_own_resources(call: Callable[[Any], Any], *, is_async: bool) -> Callable[[Any], Any]:
+    """Return the callable of a composition as one whose stages share their resources, also when no
+    engine runs it.
+    """
+
+    def run(value: Any) -> Any:
+        if current_resources() is not None:
+            return call(value)
+        with _own_resources() as own:
+            return _keeping_open(own, call(value))
+
+    async def run_async(value: Any) -> Any:
+        if current_resources() is not None:
+            return await call(value)
+        async with _own_resources_async() as own:
+            return _keeping_open(own, await call(value))
+
+    return run_async if is_async else run
+
+
+def _keeping_open(own: ResourceSet, result: Any) -> Any:
+    """Return the result. If it is a generator, the resources stay open until it ends."""
+    if not len(own):
+        return result  # a generator opens what it needs by itself
+    if isasyncgen(result):
+        return _items_async(own.retain(), result)
+    if not isgenerator(result):
+        return result
+    items = _items(own.retain(), result)
+    next(items)  # from here on it closes them, even if no item is ever read
+    return items
+
+
+def _items(own: ResourceSet, items: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+    try:
+        yield None
+        return (yield from items)
+    finally:
+        own.close()
+
+
+async def _items_async(own: ResourceSet, items: AsyncGenerator[Any, Any]) -> AsyncIterator[Any]:
+    try:
+        async with aclosing(items):
+            async for item in items:
+                yield item
+    finally:
+        await own.close_async()

@@ -1,0 +1,112 @@
+"""Opens and closes one instance of a resource: runs its function, or its generator up to the
+`yield` and from there to its end.
+"""
+
+from __future__ import annotations
+
+from inspect import isasyncgen, isawaitable, isgenerator
+from types import TracebackType
+from typing import Any
+
+from holon_actors.errors import Rejected
+from holon_actors.flows.errors import ResourceError, add_note
+from holon_actors.flows.resources import Resource
+from holon_actors.util.retry_log import cause_of
+
+__all__ = ["Instance"]
+
+_NO_YIELD = "its generator finished without yielding a value"
+_SECOND_YIELD = "its generator yielded more than once"
+
+
+class Instance:
+    """A context manager for one instance: a sync one for a sync resource, else an async one.
+
+    An error of the block is raised at the `yield`, and propagates even if the generator catches it.
+    """
+
+    __slots__ = ("_arguments", "_flow", "_generator", "resource")
+
+    def __init__(self, opened: Resource[Any], arguments: dict[str, Any], flow: str) -> None:
+        self.resource = opened
+        self._arguments = arguments
+        self._flow = flow
+        self._generator: Any = None
+
+    def __enter__(self) -> Any:
+        try:
+            made = self.resource.function(**self._arguments)
+            if not isgenerator(made):
+                return made
+            self._generator = made
+            for value in made:
+                return value
+        except Rejected:
+            raise
+        except Exception as error:
+            raise self._error(f"it failed to open: {cause_of(error)}") from error
+        raise self._error(_NO_YIELD)
+
+    async def __aenter__(self) -> Any:
+        try:
+            made = self.resource.function(**self._arguments)
+            if not isasyncgen(made):
+                return await made if isawaitable(made) else made
+            self._generator = made
+            async for value in made:
+                return value
+        except Rejected:
+            raise
+        except Exception as error:
+            raise self._error(f"it failed to open: {cause_of(error)}") from error
+        raise self._error(_NO_YIELD)
+
+    def __exit__(
+        self, kind: object, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        generator = self._generator
+        if generator is None:
+            return
+        try:
+            next(generator) if error is None else generator.throw(error)
+            generator.close()
+        except StopIteration:
+            return
+        except BaseException as raised:  # noqa: BLE001  # raised again, unless it is `error`
+            self._on_raised(raised, error, traceback)
+        else:
+            raise self._error(_SECOND_YIELD)
+
+    async def __aexit__(
+        self, kind: object, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        generator = self._generator
+        if generator is None:
+            return
+        try:
+            await (anext(generator) if error is None else generator.athrow(error))
+            await generator.aclose()
+        except StopAsyncIteration:
+            return
+        except BaseException as raised:  # noqa: BLE001  # as above
+            self._on_raised(raised, error, traceback)
+        else:
+            raise self._error(_SECOND_YIELD)
+
+    def _on_raised(
+        self, raised: BaseException, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        # A generator turns a StopIteration that passes through it into a RuntimeError.
+        is_stop = isinstance(error, StopIteration | StopAsyncIteration)
+        if error is not None and (raised is error or (is_stop and raised.__cause__ is error)):
+            BaseException.with_traceback(error, traceback)  # without the resource's frames
+            return
+        if not isinstance(raised, Exception) or isinstance(raised, Rejected):
+            raise raised
+        if error is not None and raised.__cause__ is error:  # it has translated the flow's error
+            add_note(raised, f"raised by resource {self.resource.name!r} of flow {self._flow!r}")
+            raise raised
+        raise self._error(f"it failed to close: {cause_of(raised)}") from raised
+
+    def _error(self, reason: str) -> ResourceError:
+        return ResourceError(self._flow, self.resource.name, reason)

@@ -1,0 +1,251 @@
+"""`resource` and `needs`: things that flows use and that are opened and closed, such as a model or
+a database connection.
+
+This module has the declarations. `resource_set` keeps the instances, and `_injection` passes them
+to functions.
+"""
+
+# A generator function also fits the overload for plain ones; mypy takes the first that fits.
+# mypy: disable-error-code="overload-overlap, overload-cannot-match"
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from inspect import (
+    Parameter,
+    isasyncgenfunction,
+    isbuiltin,
+    iscoroutinefunction,
+    isgeneratorfunction,
+    signature,
+)
+from types import FunctionType
+from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, cast, overload
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows._identity import Token, new_token
+from holon_actors.flows._naming import find_importable, importable
+from holon_actors.flows.errors import ResourceError
+from holon_actors.interprocess.module_places import portable
+from holon_actors.typed_values.setting_checks import check_one_of, require
+
+__all__ = ["OVERRIDES", "Override", "Resource", "check_sync_needs", "needs", "needs_of", "resource"]
+
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+Scope = Literal["engine", "call"]
+
+
+class Resource(Generic[T_co]):
+    """Something that flows need, and that Holon opens and closes for them. `@resource` creates it.
+
+    `name` is the name of its function, and `scope` is "engine" or "call".
+    """
+
+    def __init__(self, function: Callable[..., Any], scope: Scope = "engine") -> None:
+        require("resource(function)", function, callable(function), "a function or a generator")
+        check_one_of("resource(scope)", scope, ("engine", "call"))
+        self.name: str = getattr(function, "__name__", type(function).__name__)
+        self.scope = scope
+        self.function = function
+        self.yields = isgeneratorfunction(function) or isasyncgenfunction(function)
+        self.is_async = iscoroutinefunction(function) or isasyncgenfunction(function)
+        self.needs = needs_of(function)
+        self._token = new_token()
+        self.__doc__ = getattr(function, "__doc__", None)
+        _check_parameters(self)
+
+    @contextmanager
+    def override(self, value: T) -> Iterator[T]:
+        """Use `value` instead of this resource within a `with` block. For tests.
+
+        It applies to all threads and tasks of this process: to direct calls, engines, servers and
+        the simulation. A stage with process isolation gets a pickled copy. Holon does not open or
+        close `value`.
+        """
+        entry = Override(self, value)
+        OVERRIDES.append(entry)
+        try:
+            yield value
+        finally:
+            OVERRIDES.remove(entry)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Resource) and other._token == self._token
+
+    def __hash__(self) -> int:
+        return hash(self._token)
+
+    def __repr__(self) -> str:
+        return f"<resource {self.name}>"
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        function = self.function
+        where = getattr(function, "__module__", None), getattr(function, "__qualname__", None)
+        if find_importable(*where) is self:
+            return importable, portable(*where)
+        return _copy_of, (function, self.scope, self._token)
+
+
+def _copy_of(function: Callable[..., Any], scope: Scope, token: Token) -> Resource[Any]:
+    """Return a resource from another process. All its copies here share one instance."""
+    copy: Resource[Any] = Resource(function, scope)
+    copy._token = token
+    return copy
+
+
+def _check_parameters(checked: Resource[Any]) -> None:
+    where = f"resource {checked.name!r}"
+    for needed in checked.needs.values():
+        if checked.scope == "engine" and needed.scope == "call":
+            raise ConfigError(
+                f'{where} lasts as long as an engine, but needs {needed.name!r} with scope="call"'
+            )
+    if not checked.is_async:
+        check_sync_needs(where, checked.needs)
+    try:
+        signature(checked.function).bind()
+    except TypeError as error:
+        raise ConfigError(
+            f"{where}: {error}; give each parameter a default or needs(...)"
+        ) from None
+    except ValueError:  # a built-in class without a signature
+        pass
+
+
+def check_sync_needs(where: str, needed: dict[str, Resource[Any]]) -> None:
+    """Reject an async resource of scope "call" in a sync function, which could not await it."""
+    for each in needed.values():
+        if each.scope == "call" and each.is_async:
+            raise ConfigError(
+                f'{where} is sync, but needs the async resource {each.name!r} with scope="call":'
+                " declare it `async def`"
+            )
+
+
+class Override:
+    """A value that stands for a resource. `token` tells it from others, also in other processes."""
+
+    __slots__ = ("failure", "pickled", "resource", "token", "value")
+
+    def __init__(self, overridden: Resource[Any], value: Any, token: Token | None = None) -> None:
+        self.resource = overridden
+        self.value = value
+        self.token = token or new_token()
+        self.pickled: Any = None  # once a worker process has needed it
+        self.failure: str | None = None  # in a worker process: why the value is not there
+
+    def value_for(self, flow: str) -> Any:
+        """Return the value. Raises `ResourceError` if it could not be sent to this process."""
+        if self.failure is not None:
+            reason = f"its override cannot be sent to a worker process: {self.failure}"
+            raise ResourceError(flow, self.resource.name, reason)
+        return self.value
+
+
+# Those in force, the innermost last. Like a patch of `unittest.mock` they hold for the whole
+# process, as a test and the server that it calls share no context.
+OVERRIDES: list[Override] = []
+
+
+class _Decorator(Protocol):
+    """The type of `resource(scope=...)`."""
+
+    @overload
+    def __call__(self, function: Callable[..., AsyncIterator[T]], /) -> Resource[T]: ...
+    @overload
+    def __call__(self, function: Callable[..., Iterator[T]], /) -> Resource[T]: ...
+    @overload
+    def __call__(self, function: Callable[..., Coroutine[Any, Any, T]], /) -> Resource[T]: ...
+    @overload
+    def __call__(self, function: Callable[..., T], /) -> Resource[T]: ...
+
+
+@overload
+def resource(*, scope: Scope = "engine") -> _Decorator: ...
+@overload
+def resource(
+    function: Callable[..., AsyncIterator[T]], *, scope: Scope = "engine"
+) -> Resource[T]: ...
+@overload
+def resource(function: Callable[..., Iterator[T]], *, scope: Scope = "engine") -> Resource[T]: ...
+@overload
+def resource(
+    function: Callable[..., Coroutine[Any, Any, T]], *, scope: Scope = "engine"
+) -> Resource[T]: ...
+@overload
+def resource(function: Callable[..., T], *, scope: Scope = "engine") -> Resource[T]: ...
+def resource(function: Any = None, *, scope: Scope = "engine") -> Any:
+    """Declare a resource. Works as a decorator, with or without options.
+
+    Args:
+        function: a function that returns the resource, or a generator that yields it once and then
+            closes it. It may be async, and may have parameters with `needs(...)`.
+        scope: "engine" for one instance per engine and process, or "call" for one instance per call
+            of each function that needs it.
+
+    Raises:
+        ConfigError: the scope is unknown, a parameter has no default, or the resource needs one
+            that does not last as long.
+    """
+    if function is None:
+        return lambda decorated: Resource(decorated, scope)
+    return Resource(function, scope)
+
+
+class _Need:
+    """The default of a parameter that receives a resource."""
+
+    __slots__ = ("resource",)
+
+    def __init__(self, needed: Resource[Any]) -> None:
+        self.resource = needed
+
+    def __repr__(self) -> str:
+        return f"needs({self.resource.name})"
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _Need, (self.resource,)
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(
+            f"{self!r} has no attribute {name!r}: only flows and resources receive resources, so"
+            " decorate this function with @flow or pass the resource to it"
+        )
+
+
+def needs(needed: Resource[T], /) -> T:
+    """Return the default for a parameter that receives a resource: `model: Model = needs(model)`.
+
+    Such a parameter is not an input of the flow. It is in no schema, and no remote caller can set
+    it. Raises `ConfigError` if `needed` is not a resource.
+    """
+    if not isinstance(needed, Resource):
+        raise ConfigError(f"needs({needed!r}): expected a function decorated with @resource")
+    return cast("T", _Need(needed))
+
+
+def needs_of(function: Callable[..., Any]) -> dict[str, Resource[Any]]:
+    """Return the resources of a function, by parameter. Raises `ConfigError`."""
+    if type(function) is FunctionType and not hasattr(function, "__wrapped__"):
+        defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
+        if not any(isinstance(each, _Need | Resource) for each in defaults):
+            return {}  # the common case, without the time that a signature takes
+    try:
+        parameters = [] if isbuiltin(function) else [*signature(function).parameters.values()]
+    except (TypeError, ValueError):
+        return {}
+    takes_rest = any(each.kind is Parameter.VAR_POSITIONAL for each in parameters)
+    for each in parameters:
+        if not isinstance(each.default, _Need | Resource):
+            continue
+        where = f"{getattr(function, '__name__', function)}({each.name}={each.default!r})"
+        if isinstance(each.default, Resource):
+            raise ConfigError(f"{where}: write needs({each.default.name})")
+        is_positional = each.kind is Parameter.POSITIONAL_ONLY or (
+            takes_rest and each.kind is not Parameter.KEYWORD_ONLY
+        )
+        if is_positional:
+            raise ConfigError(f"{where}: make this parameter keyword-only")
+    return {p.name: p.default.resource for p in parameters if isinstance(p.default, _Need)}

@@ -1,0 +1,93 @@
+"""The settings that a flow keeps as a stage, and a summary of those within a composition.
+
+A setting is *explicit* if the user wrote it for this flow. `flow.meta.isolation` may also be one
+that a combinator has inherited from its parts.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from holon_actors.flows._identity import Token, new_token
+
+if TYPE_CHECKING:
+    from holon_actors.flows.flow import Flow
+    from holon_actors.flows.resources import Resource
+
+__all__ = ["NO_SETTINGS", "Limit", "Settings", "StageCancelled", "Summary", "summary_of"]
+
+
+class StageCancelled(BaseException):
+    """Unwinds a sync composition that waits for a stage, when its call is cancelled. Like
+    `asyncio.CancelledError`, it passes `retry` and `fallback`.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    """A `max_concurrency`. Copies of a flow have the same limit, and so share it."""
+
+    most: int
+    token: Token  # of a composition greater than of its parts, as it was made later
+
+    @classmethod
+    def of(cls, most: int | None) -> Limit | None:
+        """Return a new limit, or None for no limit."""
+        return None if most is None else cls(most, new_token())
+
+
+class Settings(NamedTuple):
+    """The explicit settings of a flow."""
+
+    isolation: str = "auto"
+    limit: Limit | None = None
+
+
+NO_SETTINGS = Settings()
+
+
+class Summary(NamedTuple):
+    """What a flow and all its parts, at any depth, have set and need."""
+
+    isolations: frozenset[str] = frozenset()  # the explicit ones
+    limits: frozenset[Limit] = frozenset()
+    resources: tuple[Resource[Any], ...] = ()
+    # Where all of it can run as one piece: "loop", "thread" or "process". None if parts of it
+    # belong elsewhere, or if its combinators have to stay in the engine.
+    place: str | None = None
+
+    @property
+    def leaves_the_loop(self) -> bool:
+        """True if a part runs in a thread or a process."""
+        return not self.isolations.isdisjoint(("thread", "process"))
+
+
+def summary_of(flow: Flow[Any, Any]) -> Summary:
+    """Return the summary of a flow. It is computed once."""
+    found: Summary | None = flow.__dict__.get("_summary")
+    if found is None:
+        found = flow.__dict__["_summary"] = _summarized(flow)
+    return found
+
+
+def _summarized(flow: Flow[Any, Any]) -> Summary:
+    parts = [summary_of(part.flow) for part in flow.body.parts]
+    isolation, limit = flow.settings
+    isolations = frozenset({isolation} - {"auto"}).union(*(part.isolations for part in parts))
+    limits = frozenset(() if limit is None else (limit,)).union(*(part.limits for part in parts))
+    needed = [*flow.body.needs.values(), *(each for part in parts for each in part.resources)]
+    place = {"auto": None, "inline": "loop"}.get(isolation, isolation)
+    if isolation == "auto" and len({part.place for part in parts}) == 1:
+        place = parts[0].place
+        if not _can_move(flow, place, limits):
+            place = None
+    return Summary(isolations, limits, tuple(dict.fromkeys(needed)), place)
+
+
+def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit]) -> bool:
+    """Return whether a combinator can run in the place where all its parts run."""
+    if place == "loop" or (place == "thread" and not flow.is_async):
+        return True
+    # The processes of one limit run nothing that has another limit.
+    return not flow.body.stays_in_engine and (place != "process" or len(limits) <= 1)

@@ -1,0 +1,102 @@
+"""The resources of a worker process, and the overrides that its engine sends to it."""
+
+from __future__ import annotations
+
+import logging
+import pickle
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from holon_actors.flows import Flow
+from holon_actors.flows.resource_set import ResourceSet, outside_engines
+from holon_actors.flows.resources import OVERRIDES, Override
+from holon_actors.flows.stages import summary_of
+from holon_actors.interprocess.module_places import with_places
+from holon_actors.util.retry_log import cause_of
+
+__all__ = ["WorkerResources", "packed_overrides"]
+
+# The token, the pickled resource, and the pickled value or the reason why there is none.
+Packed = tuple[Any, bytes, bytes | str]
+
+_log = logging.getLogger("holon_actors.resources")
+
+
+def packed_overrides() -> tuple[Packed, ...]:
+    """Return the overrides that are in force in the engine's process. Each is pickled once."""
+    if not OVERRIDES:
+        return ()
+    for override in OVERRIDES:
+        if override.pickled is None:
+            with suppress(Exception):  # then no flow that needs the resource can be sent either
+                override.pickled = override.token, _dumps(override.resource), _value(override)
+    return tuple(override.pickled for override in OVERRIDES if override.pickled is not None)
+
+
+def _value(override: Override) -> bytes | str:
+    try:
+        return _dumps(override.value)
+    except Exception as error:  # noqa: BLE001  # an error only for a flow that needs it
+        return cause_of(error)
+
+
+def _dumps(value: Any) -> bytes:
+    from holon_actors.runtime._main_script import dumps_value  # noqa: PLC0415  # slow to import
+
+    return dumps_value(with_places(value))
+
+
+class WorkerResources:
+    """The resources of this process. `drive` runs a coroutine on the process's event loop."""
+
+    def __init__(self, drive: Callable[[Any], Any]) -> None:
+        self._open = ResourceSet(drive=drive)
+        self._overrides: dict[Any, Override | None] = {}
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def begin_request(self, overrides: tuple[Packed, ...]) -> bool:
+        """Set up for a flow that has been loaded. Returns whether any flow here has resources."""
+        outside_engines.set(self._open)
+        if overrides or self._overrides:
+            known = self._overrides
+            self._overrides = {each[0]: known.get(each[0]) or _loaded(*each) for each in overrides}
+            OVERRIDES[:] = filter(None, self._overrides.values())
+        return "holon_actors.flows._injection" in sys.modules
+
+    def open_for(self, flow: Any) -> None:
+        """Open the resources of a flow or a stage. Raises `ResourceError`."""
+        needed = summary_of(flow if isinstance(flow, Flow) else flow.flow).resources
+        self._open.open_all(needed, flow.meta.name)
+
+    def close(self) -> Exception | None:
+        """Close all resources. Returns the error of one that failed to close."""
+        try:
+            self._open.close()
+        except Exception as error:  # noqa: BLE001  # sent to the engine
+            return error
+        return None
+
+    def close_and_log(self) -> None:
+        """Close all resources, when the engine no longer waits for a reply."""
+        error = self.close()
+        if error is not None:
+            _log.error("%s", error, exc_info=error)
+
+
+def _loaded(token: Any, resource: bytes, value: bytes | str) -> Override | None:
+    try:
+        override = Override(pickle.loads(resource), None, token)  # noqa: S301  # see processes.py
+    except Exception:  # noqa: BLE001  # of a module that no flow here can import either
+        return None
+    if isinstance(value, str):
+        override.failure = value
+        return override
+    try:
+        override.value = pickle.loads(value)  # noqa: S301  # as above
+    except Exception as error:  # noqa: BLE001  # an error only for a flow that needs it
+        override.failure = cause_of(error)
+    return override

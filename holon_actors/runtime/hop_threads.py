@@ -1,0 +1,100 @@
+"""The threads for stages with thread isolation, and how a call that blocks in one is cancelled."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from contextvars import ContextVar
+from queue import SimpleQueue
+from typing import Any
+
+from holon_actors.runtime.threads import Completions
+
+__all__ = ["CancelScope", "HopThreads", "current_scope"]
+
+
+class CancelScope:
+    """The waits of one thread's work. A thread cannot be stopped, but what it waits for can be
+    cancelled. Any thread may use it.
+    """
+
+    __slots__ = ("_cancels", "_lock", "is_cancelled")
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._cancels: dict[Callable[[], object], None] = {}
+        self.is_cancelled = False
+
+    def add(self, cancel: Callable[[], object]) -> None:
+        """Have `cancel` called when the scope is cancelled, or now if it has been."""
+        with self._lock:
+            if not self.is_cancelled:
+                self._cancels[cancel] = None
+                return
+        cancel()
+
+    def remove(self, cancel: Callable[[], object]) -> None:
+        """Forget a wait that is over."""
+        with self._lock:
+            self._cancels.pop(cancel, None)
+
+    def cancel(self) -> None:
+        """Cancel all waits, and those to come."""
+        with self._lock:
+            self.is_cancelled = True
+            cancels, self._cancels = self._cancels, {}
+        for cancel in cancels:
+            cancel()
+
+
+current_scope: ContextVar[CancelScope | None] = ContextVar("holon_cancel_scope", default=None)
+
+_Inbox = SimpleQueue[tuple[Callable[[], Any], "asyncio.Future[Any]"] | None]
+
+
+class HopThreads:
+    """Daemon threads that are started when none is idle. At most `idle_max` are kept. Used on the
+    event loop only.
+    """
+
+    def __init__(self, name: str, loop: asyncio.AbstractEventLoop, idle_max: int) -> None:
+        self._name = name
+        self._loop = loop
+        self._idle_max = idle_max
+        self._idle: list[_Inbox] = []
+        self._completions = Completions(loop, self._on_done)
+
+    def run(self, work: Callable[[], Any]) -> asyncio.Future[Any]:
+        """Start `work`, which must not raise. The future has its result."""
+        done = self._loop.create_future()
+        inbox = self._idle.pop() if self._idle else self._start_thread()
+        inbox.put((work, done))
+        return done
+
+    def close(self) -> None:
+        """Let the idle threads end, and the others after their work."""
+        self._idle_max = 0
+        while self._idle:
+            self._idle.pop().put(None)
+
+    def _start_thread(self) -> _Inbox:
+        inbox: _Inbox = SimpleQueue()
+        threading.Thread(target=self._serve, args=(inbox,), name=self._name, daemon=True).start()
+        return inbox
+
+    def _serve(self, inbox: _Inbox) -> None:
+        while (order := inbox.get()) is not None:
+            work, done = order
+            self._completions.post(inbox, done, work())
+            del order, work, done  # so that an idle thread keeps no objects alive
+            if not self._idle_max:
+                return  # the loop may have closed, and would never answer
+
+    def _on_done(self, inbox: _Inbox, done: asyncio.Future[Any], result: Any) -> None:
+        if len(self._idle) < self._idle_max:
+            self._idle.append(inbox)
+        else:
+            inbox.put(None)
+        if not done.done():
+            done.set_result(result)

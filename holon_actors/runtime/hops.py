@@ -1,0 +1,340 @@
+"""Hops: runs a stage on the event loop, in a thread or in a process, for a composition that runs
+elsewhere, and waits for the permits of stages with a limit.
+
+The event loop coordinates every hop. A composition in a thread starts it there and blocks. A hop
+that is cancelled returns at once. Its thread may go on and its process takes a moment to die, so
+until they are done the hop keeps the slot and the permits that it runs under.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import threading
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
+from queue import SimpleQueue
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.flows import FlowTimeout
+from holon_actors.flows.stages import StageCancelled
+from holon_actors.runtime.attempt import Outcome
+from holon_actors.runtime.errors import EngineClosed
+from holon_actors.runtime.gates import Permit
+from holon_actors.runtime.hop_threads import CancelScope, HopThreads, current_scope
+from holon_actors.runtime.nesting import current_execution, held_permits
+from holon_actors.runtime.process_hop import ProcessHop, Stage
+from holon_actors.util.interrupts import is_from_user
+
+if TYPE_CHECKING:
+    from holon_actors.flows.stages import Limit
+    from holon_actors.runtime.execution import Execution
+    from holon_actors.runtime.process_pool import ProcessPools
+    from holon_actors.runtime.workload import Workload
+
+__all__ = ["Call", "Hop", "Hops"]
+
+Call = Callable[[Any], Any]
+# To be awaited on the engine's loop. It returns the error of a stage and does not raise it, as
+# StopIteration, SystemExit and CancelledError cannot pass through a task.
+Hop = Callable[[Any], Coroutine[Any, Any, Outcome]]
+
+_IDLE_THREADS_MIN = 32
+
+
+class Hops:
+    """The hops of one engine."""
+
+    def __init__(self, workload: Workload, processes: ProcessPools, slots: int) -> None:
+        self._workload = workload
+        self._loop = workload.loop
+        self._loop_thread = threading.get_ident()
+        self._processes = processes
+        name = f"holon-{workload.name}-stage"
+        self._threads = HopThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN))
+        self._running: dict[asyncio.Future[Outcome], Callable[[], object]] = {}  # how to stop each
+        self._is_closed = False
+        self.was_used = False
+
+    # --- the hops themselves, on the event loop ---
+
+    @staticmethod
+    async def on_loop(call: Callable[[Any], Awaitable[Any]], value: Any) -> Outcome:
+        """Await a call."""
+        try:
+            return True, await call(value)
+        except BaseException as error:
+            task = asyncio.current_task()
+            is_cancelled = isinstance(error, asyncio.CancelledError) and task and task.cancelling()
+            if is_cancelled or is_from_user(error) or isinstance(error, GeneratorExit):
+                raise
+            return False, error
+
+    async def in_thread(self, call: Call, value: Any, *, is_async: bool = False) -> Outcome:
+        """Run a call in a thread. An async one gets an event loop there."""
+        if self._is_closed:
+            return False, EngineClosed(self._workload.name, "closed")
+        scope, context = CancelScope(), copy_context()
+        context.run(current_scope.set, scope)
+        work = partial(_run_own_loop, call, scope) if is_async else call
+        done = self._threads.run(partial(context.run, _attempt, work, value))
+        return await self._until(done, scope.cancel)
+
+    async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> Outcome:
+        """Run a stage in a worker process: in one of its own, if it has a limit."""
+        pool = self._processes.of(limit)
+        slot = await pool.take()
+        if self._is_closed:
+            pool.give_back(slot)
+            return False, EngineClosed(self._workload.name, "closed")
+        hop = ProcessHop(stage, value, current_execution.get(), self._loop.time())
+        done = self._loop.create_task(slot.run(hop, hop.add_spans))
+        done.add_done_callback(lambda _: pool.give_back(slot))
+        return await self._until(done, hop.withdraw)
+
+    async def within(self, limit_s: float, name: str, call: Call, value: Any) -> Outcome:
+        """Run a sync call in a thread, and give it up after `limit_s` seconds."""
+        try:
+            async with asyncio.timeout(limit_s):
+                return await self.in_thread(call, value)
+        except TimeoutError:
+            return False, FlowTimeout(name, limit_s)
+
+    async def _until(self, done: asyncio.Future[Outcome], stop: Callable[[], object]) -> Outcome:
+        """Wait for a hop. It keeps the slot and the permits of this context until it is done."""
+        self.was_used = True
+        execution, permits = self._own_execution(), held_permits.get()
+        lease = None if execution is None else execution.lease
+        if lease is not None:
+            lease.hops += 1
+        for permit in permits:
+            permit.retain()
+
+        def on_done(_done: object) -> None:
+            del self._running[done]
+            for permit in permits:
+                permit.release()
+            if lease is not None:
+                self._workload.hop_ended(lease)
+
+        self._running[done] = stop
+        done.add_done_callback(on_done)
+        try:
+            return await asyncio.shield(done)
+        except asyncio.CancelledError:
+            stop()
+            raise
+
+    def _own_execution(self) -> Execution[Any] | None:
+        execution = current_execution.get()
+        return execution if execution is not None and execution.host is self._workload else None
+
+    def close(self) -> None:
+        """Stop the hops that are running, and start no more."""
+        self._is_closed = True
+        for stop in tuple(self._running.values()):
+            stop()
+        self._threads.close()
+
+    # --- from where a composition runs ---
+
+    def blocking(self, hop: Hop, value: Any) -> Any:
+        """Make a hop from a thread, and return the result of its stage or raise its error."""
+        return _unwrapped(_outcome_of(self._start(hop, value)))
+
+    async def awaited(self, hop: Hop, value: Any) -> Any:
+        """Like `blocking`, from the engine's event loop or from that of a thread."""
+        if threading.get_ident() == self._loop_thread:
+            return _unwrapped(await hop(value))
+        return _unwrapped(await asyncio.wrap_future(self._start(hop, value)))
+
+    def _start(self, hop: Hop, value: Any) -> concurrent.futures.Future[Outcome]:
+        scope = current_scope.get() or CancelScope()
+        if scope.is_cancelled or self._is_closed:
+            raise StageCancelled
+        future = asyncio.run_coroutine_threadsafe(hop(value), self._loop)
+        cancel = future.cancel
+        scope.add(cancel)
+        future.add_done_callback(lambda _: scope.remove(cancel))
+        return future
+
+    # --- limits ---
+
+    def limited(self, limits: Sequence[Limit], call: Call, value: Any) -> Any:
+        """Make a sync call in this thread, once it has a permit for each limit."""
+        permits = [Permit() for _ in limits]
+        token = held_permits.set((*held_permits.get(), *permits))
+        try:
+            self.blocking(partial(self._acquire, limits), permits)
+            return call(value)
+        finally:
+            self._release(permits)
+            held_permits.reset(token)
+
+    async def limited_async(self, limits: Sequence[Limit], call: Call, value: Any) -> Any:
+        """Like `limited`, for an async call."""
+        permits = [Permit() for _ in limits]
+        outer = held_permits.get()
+        held_permits.set((*outer, *permits))
+        try:
+            await self.awaited(partial(self._acquire, limits), permits)
+            return await call(value)
+        finally:
+            self._release(permits)
+            held_permits.set(outer)
+
+    async def _acquire(self, limits: Sequence[Limit], permits: list[Permit]) -> Outcome:
+        for limit, permit in zip(limits, permits, strict=True):
+            turn = self._loop.create_future()
+            permit.on_granted = partial(_set_unless_done, turn)
+            if not self._workload.planner.gates.request(permit, limit):
+                execution = self._own_execution()
+                shared_runs = self._workload.shared_runs
+                await (turn if execution is None else shared_runs.wait(execution, turn))
+        return True, None
+
+    def _release(self, permits: list[Permit]) -> None:
+        for permit in reversed(permits):
+            if threading.get_ident() == self._loop_thread:
+                permit.release()
+            else:
+                with suppress(RuntimeError):  # the loop has closed, and nobody waits any more
+                    self._loop.call_soon_threadsafe(permit.release)
+
+    # --- concurrent branches ---
+
+    def together(
+        self, concurrent_parts: frozenset[int], most: float, work: Iterable[tuple[int, Any]]
+    ) -> list[Any]:
+        """Run the pieces of a sync `parallel`, `split` or `map` for its thread: see `Wiring`. Those
+        of `concurrent_parts` get threads, at most `most` at a time, and the others run here.
+        """
+        branches = _Branches()
+        here = []
+        try:
+            for position, (part, piece) in enumerate(branches.until_failure(work)):
+                if part in concurrent_parts:
+                    branches.wait_for_fewer_than(most)
+                    if branches.is_needed(position):
+                        branches.add(position, self._start(self._branch, piece))
+                else:
+                    here.append((position, piece))
+            for position, piece in here:
+                if branches.is_needed(position):
+                    branches.settle(position, _attempt(_run_piece, piece))
+            branches.wait_for_fewer_than(1)
+        finally:
+            branches.cancel_after(-1)
+        return branches.results()
+
+    async def _branch(self, piece: Callable[[], Any]) -> Outcome:
+        return await self.in_thread(_run_piece, piece)
+
+
+class _Branches:
+    """The outcomes of concurrent branches, by position. The first failure by position counts, as it
+    would if they ran in turn: later branches are cancelled, and earlier ones are waited for.
+    """
+
+    def __init__(self) -> None:
+        self._running: dict[int, concurrent.futures.Future[Outcome]] = {}
+        self._ended: SimpleQueue[int] = SimpleQueue()
+        self._results: dict[int, Any] = {}
+        self._failure: tuple[int, BaseException] | None = None
+
+    def until_failure(self, work: Iterable[Any]) -> Iterable[Any]:
+        """Yield the pieces of work. An error of the iterator is a failure at its position."""
+        position = 0
+        try:
+            for piece in work:
+                yield piece
+                position += 1
+                if self._failure is not None:
+                    return
+        except Exception as error:  # noqa: BLE001  # raised by `results`
+            self.settle(position, (False, error))
+
+    def is_needed(self, position: int) -> bool:
+        """Return False if a branch before this position has failed."""
+        while not self._ended.empty():
+            self._take()
+        return self._failure is None or position < self._failure[0]
+
+    def add(self, position: int, future: concurrent.futures.Future[Outcome]) -> None:
+        self._running[position] = future
+        future.add_done_callback(lambda _: self._ended.put(position))
+
+    def wait_for_fewer_than(self, count: float) -> None:
+        while len(self._running) >= count:
+            self._take()
+
+    def _take(self) -> None:
+        position = self._ended.get()
+        future = self._running.pop(position, None)
+        if future is not None:  # else it was cancelled here
+            self.settle(position, _outcome_of(future))
+
+    def settle(self, position: int, outcome: Outcome) -> None:
+        succeeded, value = outcome
+        if succeeded:
+            self._results[position] = value
+        elif self._failure is None or position < self._failure[0]:
+            self._failure = position, value
+            self.cancel_after(position)
+
+    def cancel_after(self, position: int) -> None:
+        for later in [each for each in self._running if each > position]:
+            self._running.pop(later).cancel()
+
+    def results(self) -> list[Any]:
+        if self._failure is not None:
+            raise self._failure[1]
+        return [self._results[position] for position in range(len(self._results))]
+
+
+def _run_piece(piece: Callable[[], Any]) -> Any:
+    return piece()
+
+
+def _attempt(call: Call, value: Any) -> Outcome:
+    try:
+        return True, call(value)
+    except BaseException as error:  # noqa: BLE001  # handed to the composition
+        return False, error
+
+
+def _run_own_loop(call: Call, scope: CancelScope, value: Any) -> Any:
+    async def run() -> Any:
+        task = asyncio.current_task()
+        assert task is not None
+
+        def cancel() -> None:
+            with suppress(RuntimeError):  # the loop has closed, as the call has just ended
+                task.get_loop().call_soon_threadsafe(task.cancel)
+
+        scope.add(cancel)
+        return await call(value)
+
+    with asyncio.Runner() as runner:
+        return runner.run(run())
+
+
+def _outcome_of(future: concurrent.futures.Future[Outcome]) -> Outcome:
+    try:
+        return future.result()
+    except concurrent.futures.CancelledError:
+        raise StageCancelled from None
+
+
+def _unwrapped(outcome: Outcome) -> Any:
+    succeeded, value = outcome
+    if succeeded:
+        return value
+    raise value
+
+
+def _set_unless_done(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)

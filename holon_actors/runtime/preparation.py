@@ -1,0 +1,87 @@
+"""What an engine does before the first call of a flow, and after the last call of all: opens and
+closes resources, and starts and ends worker processes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import AsyncExitStack, suppress
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.flows import Flow
+from holon_actors.flows.stages import Limit, summary_of
+from holon_actors.runtime.process_hop import ProcessHop, Stage
+
+if TYPE_CHECKING:
+    from holon_actors.runtime.engine_state import EngineState
+    from holon_actors.runtime.isolation import Placement
+    from holon_actors.runtime.worker_slot import WorkerSlot
+
+__all__ = ["has_to_release", "prepare", "release"]
+
+_log = logging.getLogger("holon_actors.resources")
+
+
+async def prepare(state: EngineState, name: str, placement: Placement) -> None:
+    """Open the resources of a flow in the processes that will run it."""
+    await state.workload.resources.open_all_async(placement.resources, name)
+    for stage, limit in placement.in_processes:
+        error = await _prepare_processes(state, stage, limit)
+        if error is None:
+            continue
+        if summary_of(stage.flow if isinstance(stage, Stage) else stage).resources:
+            raise error
+        _log.warning("flow %r will fail when it is called: %s", name, error)
+
+
+async def _prepare_processes(
+    state: EngineState, stage: Flow[Any, Any] | Stage, limit: Limit | None
+) -> BaseException | None:
+    pool, now = state.processes.of(limit), state.workload.loop.time()
+
+    async def prepare_one(slot: WorkerSlot) -> tuple[bool, Any]:
+        try:
+            return await slot.run(ProcessHop(stage, None, None, now), action="prepare")
+        except asyncio.CancelledError:
+            await slot.close()
+            raise
+
+    async with pool.preparing, AsyncExitStack() as taken:
+        slots = []
+        for _ in range(1 if limit is None else limit.most):
+            slots.append(await pool.take())
+            taken.callback(pool.give_back, slots[-1])
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(prepare_one(slot)) for slot in slots]
+    return next(
+        (error for succeeded, error in map(asyncio.Task.result, tasks) if not succeeded), None
+    )
+
+
+def has_to_release(state: EngineState) -> bool:
+    """Return whether an engine has had resources, worker processes or threads for stages."""
+    resources = state.workload.resources
+    return bool(state.hops.was_used or resources.was_used or len(resources) or len(state.processes))
+
+
+async def release(state: EngineState, grace_s: float) -> list[BaseException]:
+    """End the stages and processes of an engine that has stopped, and close its resources. Threads
+    that still use them get `grace_s` seconds. Returns the errors of closing.
+    """
+    workload = state.workload
+    state.hops.close()
+    if state.hops.was_used or workload.resources.was_used:
+        ended = asyncio.Event()
+        workload.on_lease_end = ended.set
+        with suppress(TimeoutError):
+            async with asyncio.timeout(grace_s):
+                while len(workload.planner.leases) or workload.suspended:
+                    ended.clear()
+                    await ended.wait()
+    errors = await state.processes.close()
+    try:
+        await workload.resources.close_async()
+    except Exception as error:  # noqa: BLE001  # raised by `Engine.shutdown`
+        errors.append(error)
+    return errors

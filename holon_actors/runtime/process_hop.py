@@ -1,0 +1,79 @@
+"""A stage on its way to a worker process: what is sent, and what the engine keeps of the call."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import copy_context
+from dataclasses import replace
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.flows.probe import active_probe
+from holon_actors.flows.wiring import compile_traced
+from holon_actors.runtime.trace import SpanRecorder, Trace
+
+if TYPE_CHECKING:
+    from holon_actors.flows import Flow
+    from holon_actors.runtime.execution import Execution
+
+__all__ = ["ProcessHop", "Stage"]
+
+
+class Stage:
+    """A node of a composition, which a worker process runs like a flow. `path` is its id in the
+    graph, and `name` stands for it in errors.
+    """
+
+    def __init__(self, flow: Flow[Any, Any], path: str, name: str) -> None:
+        self.flow = flow
+        self.path = path
+        self.meta = replace(flow.meta, name=name)
+
+    def apply(self, value: Any) -> Any:
+        """Run the node. Its errors get no note with their path, which is not complete yet."""
+        return (self.flow.compiled if active_probe.get() is None else self._traced)(value)
+
+    @cached_property
+    def _traced(self) -> Callable[[Any], Any]:
+        return compile_traced(self.flow, self.path)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Stage, (self.flow, self.path, self.meta.name)
+
+
+class ProcessHop:
+    """One call of a stage, with the fields that a `WorkerSlot` reads of an execution. Made in the
+    context of the call.
+    """
+
+    def __init__(
+        self,
+        stage: Stage | Flow[Any, Any],
+        value: Any,
+        execution: Execution[Any] | None,
+        now: float,
+    ) -> None:
+        self.flow = stage
+        self.value = value
+        self.context = copy_context()
+        self.deadline = None if execution is None else execution.deadline
+        self.attempts = 1 if execution is None else execution.attempts
+        self.submitted = now if execution is None else execution.submitted
+        self.withdrawn = False
+        self.stop: Callable[[], object] | None = None
+        self.trace: Trace | None = None
+        self._graft: Callable[[list[Any], float], None] | None = None
+        recorder = active_probe.get()
+        if isinstance(recorder, SpanRecorder):
+            self.trace, self._graft = recorder.branch()
+
+    def withdraw(self) -> None:
+        """End the call, and its process if the call has reached it."""
+        self.withdrawn = True
+        if self.stop is not None:
+            self.stop()
+
+    def add_spans(self, spans: list[Any], sent_at: float) -> None:
+        """Add the spans of the process to the trace, below the span that encloses the stage."""
+        if self._graft is not None:
+            self._graft(spans, sent_at)

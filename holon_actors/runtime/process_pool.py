@@ -1,0 +1,102 @@
+"""The worker processes of an engine.
+
+A flow with a `max_concurrency` has processes of its own, at most that many, so that it loads its
+resources no more often. All other flows share theirs. A process is started when none is idle, and
+kept.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from holon_actors.flows.stages import Limit
+    from holon_actors.runtime.worker_slot import WorkerSlot
+
+__all__ = ["ProcessPool", "ProcessPools"]
+
+# Of limits. A program may make any number of flows, and each pool keeps its processes.
+_POOLS_MAX = 64
+
+
+class ProcessPool:
+    """At most `most` slots for worker processes, each used by one call at a time."""
+
+    def __init__(self, most: int, new_slot: Callable[[], WorkerSlot]) -> None:
+        self._new_slot = new_slot
+        self._room = asyncio.Semaphore(most)
+        self._idle: list[WorkerSlot] = []  # the last used one last, so that few stay in use
+        self.slots: list[WorkerSlot] = []
+        self.preparing = asyncio.Lock()  # for who takes several slots at once
+
+    @property
+    def is_idle(self) -> bool:
+        """True if no slot is in use."""
+        return len(self._idle) == len(self.slots)
+
+    async def take(self) -> WorkerSlot:
+        """Return a slot, once there is one."""
+        await self._room.acquire()
+        if self._idle:
+            return self._idle.pop()
+        self.slots.append(self._new_slot())
+        return self.slots[-1]
+
+    def give_back(self, slot: WorkerSlot) -> None:
+        """Return a slot that `take` has given."""
+        if slot.is_started:
+            self._idle.append(slot)
+        else:
+            self._idle.insert(0, slot)  # one that has a process is the better choice
+        self._room.release()
+
+
+class ProcessPools:
+    """The pools of one engine. That of flows without a limit has `shared_max` slots."""
+
+    def __init__(self, shared_max: int, new_slot: Callable[[], WorkerSlot]) -> None:
+        self._shared_max = shared_max
+        self._new_slot = new_slot
+        self._pools: dict[Limit | None, ProcessPool] = {}  # the last used one last
+        self._retiring: dict[asyncio.Future[list[BaseException]], None] = {}
+
+    def __len__(self) -> int:
+        return len(self._pools)
+
+    def of(self, limit: Limit | None) -> ProcessPool:
+        """Return the pool for the flows with a limit, or for those without one."""
+        pool = self._pools.pop(limit, None)
+        if pool is None:
+            self._retire_unused()
+            pool = ProcessPool(self._shared_max if limit is None else limit.most, self._new_slot)
+        self._pools[limit] = pool
+        return pool
+
+    def _retire_unused(self) -> None:
+        if len(self._pools) < _POOLS_MAX:
+            return
+        for limit, pool in self._pools.items():
+            if pool.is_idle:
+                closing = asyncio.get_running_loop().create_task(
+                    _close(self._pools.pop(limit).slots)
+                )
+                self._retiring[closing] = None
+                closing.add_done_callback(self._on_retired)
+                return
+
+    def _on_retired(self, closing: asyncio.Future[list[BaseException]]) -> None:
+        if not closing.cancelled() and not closing.result():  # `close` reports errors
+            del self._retiring[closing]
+
+    async def close(self) -> list[BaseException]:
+        """End all processes. Returns the errors of resources that failed to close there."""
+        slots = [slot for pool in self._pools.values() for slot in pool.slots]
+        found = await asyncio.gather(_close(slots), *self._retiring)
+        return [error for errors in found for error in errors]
+
+
+async def _close(slots: list[WorkerSlot]) -> list[BaseException]:
+    found = await asyncio.gather(*(slot.shut_down() for slot in slots))
+    return [error for error in found if error is not None]

@@ -1,0 +1,269 @@
+"""Compiles a composition for an engine, so that each stage runs where its settings say.
+
+Three places matter while a node is compiled. `here` is where its caller runs. `home` is where
+stages without an isolation belong: the place of the nearest enclosing flow that has one. The two
+differ only in a sync composition whose home is the event loop but that has to wait for a stage. It
+waits in a thread, and its other stages go back to the loop. The third is where the node itself
+belongs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import groupby
+from typing import Any
+
+from holon_actors.flows import Flow, FlowMeta
+from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
+from holon_actors.flows.combinators.items import MapBody
+from holon_actors.flows.combinators.piping import PipeBody, SegmentBody
+from holon_actors.flows.combinators.timing import TimeoutBody
+from holon_actors.flows.flow import build
+from holon_actors.flows.resources import Resource
+from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
+from holon_actors.flows.wiring import (
+    Part,
+    Wiring,
+    child_path,
+    compile_traced,
+    lifted,
+    locate_async,
+    locate_sync,
+    located,
+    reported,
+)
+from holon_actors.runtime.hops import Call, Hop, Hops
+from holon_actors.runtime.process_hop import Stage
+from holon_actors.util.cgroups import available_cores
+
+__all__ = ["Compiler", "Site", "in_order", "needs_staging", "pool_of", "processes_at_once"]
+
+AnyFlow = Flow[Any, Any]
+
+_BLOCKING_S = 0.1
+_THREADS_AT_ONCE = 32  # for the items of a `map` without a `concurrency`
+_PROCESSES_AT_ONCE_MIN = 4
+
+
+def processes_at_once() -> int:
+    """Return how many items of a `map` run in processes at a time, unless it says so itself."""
+    return max(_PROCESSES_AT_ONCE_MIN, math.ceil(available_cores()))
+
+
+def needs_staging(flow: AnyFlow) -> bool:
+    """Return False if an engine can run a flow as a direct call does."""
+    parts = [part.flow for part in flow.body.parts]
+    if flow.is_async and any(not part.is_async or needs_staging(part) for part in parts):
+        return True  # a sync stage is watched, as it may block the loop
+    return any(summary.isolations or summary.limits for summary in map(summary_of, parts))
+
+
+def in_order(limits: frozenset[Limit]) -> tuple[Limit, ...]:
+    """Return limits in the order in which to take their permits: that of nesting, outermost first,
+    so that no two calls wait for each other.
+    """
+    return tuple(sorted(limits, key=lambda limit: limit.token, reverse=True))
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """Where a node is called. A place is "loop" or "thread"."""
+
+    path: str
+    here: str
+    home: str
+    held: frozenset[Limit]  # whose permits the call has by then
+
+
+@dataclass
+class Compiler:
+    """Compiles one flow. Afterwards it knows what the flow needs before its first call.
+
+    With `has_threads` false, as in a simulation, all stages run on the event loop. `on_blocking` is
+    called with the name of a stage that has blocked the loop, and for how many seconds.
+    """
+
+    hops: Hops
+    clock: Callable[[], float]
+    on_blocking: Callable[[str, float], None]
+    has_threads: bool
+    traced: bool = False
+    stages: list[tuple[Stage, Limit | None]] = field(default_factory=list)  # for processes
+    resources: list[Resource[Any]] = field(default_factory=list)  # of the engine's process
+
+    def body(self, flow: AnyFlow, site: Site) -> Call:
+        """Return the callable of a node that is where it belongs, without regard to its own
+        settings.
+        """
+        is_plain = not needs_staging(flow) and site.here == site.home
+        if is_plain or not flow.body.parts:
+            self.resources += summary_of(flow).resources
+            return compile_traced(flow, site.path) if self.traced else flow.compiled
+        call = self._wired(flow, site)
+        return reported(call, flow, site.path) if self.traced else call
+
+    def _wired(self, flow: AnyFlow, site: Site) -> Call:
+        body = flow.body
+        if isinstance(body, PipeBody) and self.has_threads:
+            pieces = list(_pieces_of(flow, site))
+            if len(pieces) < len(body.stages):
+                return self._pipe(flow, pieces, site)
+        calls = [self._part(flow, part, site) for part in body.parts]
+        if flow.is_async:
+            return body.asynchronous(Wiring(flow.label, calls))
+        if site.here == "loop":
+            return body.sync(Wiring(flow.label, calls))
+        if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
+            hop = partial(self.hops.within, body.limit_s, body.flow.label, calls[0])
+            return partial(self.hops.blocking, hop)
+        return body.sync(Wiring(flow.label, calls, self._together(flow, site)))
+
+    def _together(self, flow: AnyFlow, site: Site) -> Any:
+        body = flow.body
+        parts = [summary_of(part.flow) for part in body.parts]
+        concurrent = frozenset(at for at, part in enumerate(parts) if part.leaves_the_loop)
+        if not concurrent or not isinstance(body, ParallelBody | SplitBody | MapBody):
+            return None
+        most: float = math.inf
+        if isinstance(body, MapBody):
+            usual = processes_at_once() if "process" in parts[0].isolations else _THREADS_AT_ONCE
+            limit = body.flow.settings.limit
+            most = body.concurrency or (usual if limit is None else limit.most)
+        return partial(self.hops.together, concurrent, most)
+
+    def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
+        at = replace(site, path=child_path(site.path, part))
+        call = self._stage(part.flow, at, awaited=parent.is_async)
+        return located(call, parent, part, is_async=parent.is_async)
+
+    def _pipe(self, pipe: AnyFlow, pieces: list[Part], site: Site) -> Call:
+        """Return the callable of a pipe in which adjacent stages share a hop."""
+        calls = []
+        for part in pieces:
+            if isinstance(part.flow.body, SegmentBody):  # it knows the paths of its stages
+                calls.append(self._stage(part.flow, site, awaited=pipe.is_async))
+            else:
+                locate: Any = locate_async if pipe.is_async else locate_sync
+                prefix = f"{pipe.label}{part.selector}/"
+                calls.append(locate(self._part(pipe, part, site), prefix, part.flow))
+
+        def run(value: Any) -> Any:
+            for call in calls:
+                value = call(value)
+            return value
+
+        async def run_async(value: Any) -> Any:
+            for call in calls:
+                value = await call(value)
+            return value
+
+        return run_async if pipe.is_async else run
+
+    def _stage(self, flow: AnyFlow, site: Site, *, awaited: bool) -> Call:
+        """Return the callable of a node for its parent, which may run elsewhere."""
+        summary = summary_of(flow)
+        place = summary.place if self.has_threads else None
+        own = frozenset(() if flow.settings.limit is None else (flow.settings.limit,))
+        limits = (summary.limits if place == "process" else own) - site.held
+        if place == "process":
+            call = self._from(self._in_process(flow, site), awaited=awaited)
+        else:
+            call = self._placed(flow, place, replace(site, held=site.held | limits), awaited)
+        if not limits or (site.here == "loop" and not awaited):
+            return call  # in a simulation: a sync call is never interrupted, so it runs alone
+        limited = self.hops.limited_async if awaited else self.hops.limited
+        return partial(limited, in_order(limits), call)
+
+    def _in_process(self, flow: AnyFlow, site: Site) -> Hop:
+        is_segment = isinstance(flow.body, SegmentBody)
+        name = f"{site.path}[{_names(flow)}]" if is_segment else site.path
+        stage, limit = Stage(flow, site.path, name), pool_of(flow)
+        self.stages.append((stage, limit))
+        return partial(self.hops.in_process, stage, limit)
+
+    def _placed(self, flow: AnyFlow, place: str | None, site: Site, awaited: bool) -> Call:
+        home = place or site.home
+        target = self.place_of(flow, home, site.held)
+        call = self.body(flow, replace(site, here=target, home=home))
+        if target == "thread" and site.here == "loop":
+            hop = partial(self.hops.in_thread, call, is_async=flow.is_async)
+            return self._from(hop, awaited=awaited)
+        moves = target != site.here
+        if not flow.is_async and (awaited or moves):
+            call = lifted(self._watched(call, flow) if target == "loop" else call, flow)
+        elif not flow.is_async:
+            return call
+        if moves:
+            return self._from(partial(self.hops.on_loop, call), awaited=awaited)
+        return call
+
+    def place_of(self, flow: AnyFlow, home: str, held: frozenset[Limit]) -> str:
+        """Return where the combinators of a flow run, given where its other stages belong."""
+        is_blocking = self.has_threads and not flow.is_async and _has_to_wait(flow, held)
+        return "thread" if is_blocking else home
+
+    def _from(self, hop: Hop, *, awaited: bool) -> Call:
+        return partial(self.hops.awaited if awaited else self.hops.blocking, hop)
+
+    def _watched(self, call: Call, flow: AnyFlow) -> Call:
+        clock, on_blocking = self.clock, self.on_blocking
+
+        def run(value: Any) -> Any:
+            began = clock()
+            try:
+                return call(value)
+            finally:
+                if clock() - began > _BLOCKING_S:
+                    on_blocking(_names(flow), clock() - began)
+
+        return run
+
+
+def pool_of(flow: AnyFlow) -> Limit | None:
+    """Return the limit whose processes run a flow, or None for the shared ones."""
+    return next(iter(in_order(summary_of(flow).limits)), None)
+
+
+def _has_to_wait(flow: AnyFlow, held: frozenset[Limit]) -> bool:
+    """Return whether a composition has a stage in a thread or process, or one with a limit."""
+    parts = [summary_of(part.flow) for part in flow.body.parts]
+    return any(part.leaves_the_loop or part.limits - held for part in parts)
+
+
+def _names(flow: AnyFlow) -> str:
+    """Return the name of a stage, or those of the functions in it if it has none of its own."""
+    if (flow.label != flow.body.kind and flow.body.is_node) or not flow.body.parts:
+        return flow.label
+    return ", ".join(dict.fromkeys(_names(part.flow) for part in flow.body.parts))
+
+
+def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[Part]:
+    """Yield the stages of a pipe, with a segment in place of adjacent ones that share a hop."""
+    assert isinstance(pipe.body, PipeBody)
+    numbered = list(enumerate(pipe.body.parts, pipe.body.first))
+    for place, group in groupby(numbered, lambda each: summary_of(each[1].flow).place):
+        shares = place == "process" or (place == "thread" and site.here == "loop")
+        for run in _with_one_limit(list(group)) if shares else ([each] for each in group):
+            (offset, first), stages = run[0], tuple(part.flow for _, part in run)
+            if len(run) == 1:
+                yield first
+            else:
+                meta = FlowMeta(name=pipe.label)
+                yield Part("", build(SegmentBody(stages, offset), meta, NO_SETTINGS))
+
+
+def _with_one_limit(parts: list[tuple[int, Part]]) -> Iterator[list[tuple[int, Part]]]:
+    """Split adjacent stages so that no run has two limits, as each has processes of its own."""
+    run: list[tuple[int, Part]] = []
+    limits: frozenset[Limit] = frozenset()
+    for numbered in parts:
+        own = summary_of(numbered[1].flow).limits
+        if run and len(limits | own) > 1:
+            yield run
+            run, limits = [], frozenset()
+        run.append(numbered)
+        limits |= own
+    yield run

@@ -1,0 +1,63 @@
+"""The reference application: its own tests, its types, and the commands of its README."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+SEARCH = ROOT / "examples" / "search"
+
+
+def python(*arguments, **variables):
+    ended = subprocess.run(
+        [sys.executable, "-m", *arguments],
+        cwd=SEARCH,
+        env=os.environ | {"HF_HUB_DISABLE_TELEMETRY": "1"} | variables,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    return ended.stdout
+
+
+def best_document_for(query, **variables):
+    """Ingest the manual and search it, with the commands of the README."""
+    holon = ("holon_actors", "run")
+    found = python(*holon, "src/search/ingest.py", "--input", "directory=../../docs", **variables)
+    assert json.loads(found)["documents"] == len([*(ROOT / "docs").rglob("*.md")])
+    hits = python(*holon, "src/search/api.py:search", "--input", f"text={query}", **variables)
+    return Path(json.loads(hits)[0]["document"]).stem
+
+
+def test_the_application_has_fewer_than_400_lines():
+    files = [*SEARCH.glob("src/**/*.py"), *SEARCH.glob("tests/*.py"), SEARCH / "pyproject.toml"]
+    assert sum(len(file.read_text().splitlines()) for file in files) < 400
+
+
+@pytest.mark.system
+def test_its_own_tests_pass():
+    assert " passed" in python("pytest", "-q", "-p", "no:cacheprovider")
+
+
+@pytest.mark.system
+def test_it_finds_a_page_of_the_manual_without_the_model(tmp_path):
+    variables = {"SEARCH_DATABASE": str(tmp_path / "db"), "SEARCH_MODEL": "lexical"}
+    assert best_document_for("sqlite connection thread-safe scope", **variables) == "resources"
+
+
+@pytest.mark.services("model")
+def test_its_own_tests_pass_with_the_real_model():
+    assert "1 passed" in python("pytest", "-q", "-p", "no:cacheprovider", "-m", "model")
+
+
+@pytest.mark.services("model")
+def test_the_real_model_finds_a_page_of_the_manual_by_its_meaning(tmp_path):
+    query = "keep strangers from eavesdropping on traffic"
+    assert best_document_for(query, SEARCH_DATABASE=str(tmp_path / "db")) == "security"

@@ -1,0 +1,167 @@
+"""Runs that callers share, on an engine: whose input, deadline, context and identity they have."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextvars import ContextVar
+
+import pytest
+
+from holon_actors import (
+    Engine,
+    ExecutionTimeout,
+    FlowInputError,
+    FlowOutputError,
+    Unauthenticated,
+    as_caller,
+    context,
+    current_call,
+    current_context,
+    flow,
+    flows,
+)
+from holon_actors.runtime import time_remaining
+from tests.actors.kit import virtual
+
+REQUEST = ContextVar("request", default=None)
+
+
+@flow
+async def lengths(texts: list[str]) -> list[int]:
+    return [len(text) for text in texts]
+
+
+def test_a_batch_has_the_item_types_of_its_function():
+    batched = lengths.batch(8, 0.01)
+    assert batched.input_schema()["type"] == "string"
+    assert batched.output_schema() == {"type": "integer"}
+
+
+@virtual
+@pytest.mark.parametrize("before", [None, flows.identity], ids=["first", "later"])
+async def test_an_invalid_item_fails_alone_whichever_stage_the_batch_is(before):
+    batched = lengths.batch(8, 0.01)
+    composition = batched if before is None else before | batched
+
+    async def call(value):
+        return await engine.execute(composition, value)
+
+    async with Engine() as engine:
+        found = await asyncio.gather(call("a"), call(None), call("abc"), return_exceptions=True)
+    assert found[0::2] == [1, 3]
+    assert isinstance(found[1], FlowInputError)
+
+
+@virtual
+async def test_a_batch_can_be_larger_than_the_engine_has_slots():
+    async def sizes(items):
+        return [len(items)] * len(items)
+
+    batched = flows.batch(sizes, 32, 60.0)
+    async with Engine(max_concurrency=1) as engine:
+        assert await asyncio.gather(*(engine.submit(batched, n) for n in range(64))) == [32] * 64
+
+
+@virtual
+async def test_a_batch_lasts_until_the_latest_deadline_of_its_callers():
+    async def slow(items):
+        left = time_remaining(asyncio.get_running_loop().time())
+        await asyncio.sleep(5)
+        return [left] * len(items)
+
+    batched = flows.batch(slow, 2, 60.0)
+    async with Engine() as engine:
+        hurried, patient = (engine.submit(batched, 0, timeout=limit) for limit in (1, 10))
+        with pytest.raises(ExecutionTimeout):
+            await hurried
+        assert await patient == pytest.approx(10)
+
+
+@virtual
+async def test_a_memoized_run_outlasts_the_deadline_of_its_first_caller():
+    @flow
+    async def slow(_):
+        return await engine.execute(flow(asyncio.sleep), (5, "done"))
+
+    cached = slow.memoize()
+    async with Engine(max_concurrency=1) as engine:
+        hurried, patient = (engine.submit(cached, 0, timeout=limit) for limit in (1, 10))
+        with pytest.raises(ExecutionTimeout):
+            await hurried
+        assert await patient == "done"
+
+
+def what_it_sees(items):
+    try:
+        caller = current_call().caller
+    except Unauthenticated:
+        caller = None
+    return [(caller, dict(current_context()), REQUEST.get())] * len(items)
+
+
+@pytest.mark.parametrize(
+    "isolation", ["auto", "thread", pytest.param("process", marks=pytest.mark.system)]
+)
+async def test_a_batch_sees_only_what_all_its_callers_agree_on(isolation):
+    batched = flow(what_it_sees, isolation=isolation).batch(2, 3600.0)
+
+    def submit(caller, user):
+        REQUEST.set(user)
+        with as_caller(caller), context(region="north", user=user).active():
+            return engine.submit(batched, 0)
+
+    async with Engine() as engine:
+        different = await asyncio.gather(submit("ada", 1), submit("bob", 2))
+        same = await asyncio.gather(submit("ada", 1), submit("ada", 1))
+    assert different == [(None, {"region": "north"}, None)] * 2
+    assert same == [("ada", {"region": "north", "user": 1}, 1)] * 2
+
+
+async def whoami_async(_):
+    return current_call().caller
+
+
+def whoami(_):
+    return current_call().caller
+
+
+@pytest.mark.parametrize(
+    "shared",
+    [
+        flows.memoize(whoami),
+        flows.memoize(whoami_async),
+        flows.memoize(whoami, key=lambda _: "one key"),
+        flows.debounce(whoami, 0.001),
+    ],
+    ids=["sync cache", "async cache", "cache with a key", "debounce"],
+)
+async def test_authenticated_callers_do_not_get_each_others_results(shared):
+    async with Engine() as engine:
+        executions = []
+        for caller in ("ada", "bob", "ada"):
+            with as_caller(caller):
+                executions.append(engine.submit(shared, 0))
+        assert await asyncio.gather(*executions) == ["ada", "bob", "ada"]
+        with pytest.raises(Unauthenticated):
+            await engine.execute(shared, 0)
+
+
+@virtual
+@pytest.mark.parametrize("results", [[1], [1, 2, 3], None])
+async def test_the_wrong_number_of_results_fails_every_caller_of_the_batch(results):
+    batched = flow(lambda _: results, name="embed", isolation="inline").batch(2, 60.0)
+    async with Engine() as engine:
+        executions = [engine.submit(batched, n) for n in range(2)]
+        for error in await asyncio.gather(*executions, return_exceptions=True):
+            assert isinstance(error, FlowOutputError)
+            assert "embed" in str(error)
+
+
+@pytest.mark.system
+async def test_a_batch_is_collected_in_the_engine_and_runs_in_a_process():
+    sizes = flow(lambda items: [(os.getpid(), len(items))] * len(items), isolation="process")
+    batched = sizes.batch(8, 3600.0)
+    async with Engine() as engine:
+        ((pid, size),) = set(await asyncio.gather(*(engine.submit(batched, n) for n in range(8))))
+    assert (pid != os.getpid(), size) == (True, 8)
