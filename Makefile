@@ -88,7 +88,7 @@ services: $(VENV)/.installed-dev ## start a real Redis and a real Kafka, until C
 
 lock: $(VENV)/.installed-dev ## pin the development dependencies; ARGS=--upgrade moves them to the newest
 	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-annotate --custom-compile-command "make lock" \
-	    --extra dev --extra dask --extra ray --output-file $(LOCK) pyproject.toml $(ARGS)
+	    --extra dev --extra dask --extra ray --extra search --output-file $(LOCK) pyproject.toml $(ARGS)
 
 bench: $(VENV)/.installed-bench ## measure against peers
 	$(BIN)/python -m benchmarks $(ARGS)

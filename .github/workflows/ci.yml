@@ -33,6 +33,7 @@ jobs:
           - services diagrams
           - services backends
           - services hosts
+          - services model
     steps:
       - uses: actions/checkout@v4
         with:

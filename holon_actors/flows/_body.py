@@ -14,6 +14,8 @@ from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
+    from concurrent.futures import Future
+
     from holon_actors.flows.flow import Flow
     from holon_actors.flows.resources import Resource
 
@@ -40,6 +42,11 @@ class Wiring(Generic[C_co]):
     # On an engine, if parts of a sync body run concurrently. It takes the work, each piece with the
     # index of its part, and returns or raises what running the pieces in order would.
     together: Callable[[Iterable[tuple[int, Callable[[], Any]]]], list[Any]] | None = None
+    # On an engine, if a sync body has parts that wait for the engine. It blocks until a future is
+    # done, and the call holds no slot meanwhile.
+    wait: Callable[[Future[None]], None] | None = None
+    # On an engine, the parts of an async body that have a stage in a thread or a process.
+    blocking: frozenset[int] = frozenset()
 
 
 @dataclass(frozen=True, eq=False)
@@ -63,6 +70,10 @@ class Body:
         """True if the combinator does not follow its parts to a process or to another event loop:
         it has state that calls share, runs its parts concurrently, or has to stop them.
         """
+        return False
+
+    def handles(self, kind: type[Exception]) -> bool:
+        """Return whether the combinator recovers from such an error of a part."""
         return False
 
     @property

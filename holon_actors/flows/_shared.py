@@ -15,8 +15,8 @@ from threading import Lock
 from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
+from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.context import Context, context_variable
-from holon_actors.flows.errors import failure_path, set_failure_path
 from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.running import current_caller, current_execution
 from holon_actors.trace_context import current_trace
@@ -28,32 +28,28 @@ _UNSET: Any = object()
 class SharedRun:
     """A task, for any number of waiting callers."""
 
-    __slots__ = ("_abandoned", "_path", "_task", "_waiting")
+    __slots__ = ("_abandoned", "_error", "_task", "_waiting")
 
     def __init__(self, task: asyncio.Task[Any], abandoned: Callable[[], None]) -> None:
         self._task = task
-        self._task.add_done_callback(self._on_done)
+        self._task.add_done_callback(_mark_as_retrieved)
         self._abandoned = abandoned
         self._waiting = 0
-        self._path: str | None = None  # of the error, before any caller has added to it
+        self._error: SharedError | None = None  # once the first caller has taken the error itself
 
     async def wait(self) -> Any:
         """Wait for the run. Returns its result or raises its error. On an engine the caller holds
         no slot meanwhile, as the run has one of its own.
         """
         execution = current_execution.get()
-        try:
-            if execution is None:
-                return await self._wait()
-            return await execution.host.shared_runs.wait(execution, self._wait())
-        except Exception as error:
-            set_failure_path(error, self._path)  # all callers get this one object
-            raise
+        if execution is None:
+            return await self._wait()
+        return await execution.host.shared_runs.wait(execution, self._wait())
 
     async def _wait(self) -> Any:
         self._waiting += 1
         try:
-            return await asyncio.shield(self._task)
+            await asyncio.wait([self._task])
         finally:
             self._waiting -= 1
             if self._waiting == 0 and not self._task.done():
@@ -62,11 +58,17 @@ class SharedRun:
                 self._abandoned()
                 self._task.cancel()
                 await asyncio.wait([self._task])
+        if self._error is not None:
+            raise self._error.copy()
+        error = self._task.exception()
+        if error is not None:
+            self._error = SharedError(error)
+        return self._task.result()
 
-    def _on_done(self, task: asyncio.Task[Any]) -> None:
-        # This also marks the error as retrieved: there may be no caller left.
-        error = None if task.cancelled() else task.exception()
-        self._path = None if error is None else failure_path(error)
+
+def _mark_as_retrieved(task: asyncio.Task[Any]) -> None:
+    if not task.cancelled():
+        task.exception()  # there may be no caller left
 
 
 def start_for(

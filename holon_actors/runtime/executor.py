@@ -146,7 +146,8 @@ class Executor(Actor):
                 task.cancel()  # no effect if the task is done
             try:
                 outcome = task.result()
-            except KeyboardInterrupt as error:  # a Ctrl-C: the task has ended the program already
+            except (KeyboardInterrupt, asyncio.CancelledError) as error:
+                # A Ctrl-C has ended the program, or the task was cancelled before its first step.
                 outcome = False, error
             engine_state.settle(execution, *outcome)
         self._finished(lease, 1)

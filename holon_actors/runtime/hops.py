@@ -190,10 +190,20 @@ class Hops:
             turn = self._loop.create_future()
             permit.on_granted = partial(_set_unless_done, turn)
             if not self._workload.planner.gates.request(permit, limit):
-                execution = self._own_execution()
-                shared_runs = self._workload.shared_runs
-                await (turn if execution is None else shared_runs.wait(execution, turn))
+                await self._without_slot(turn)
         return True, None
+
+    async def _without_slot(self, waiting: Awaitable[None]) -> None:
+        execution = self._own_execution()
+        shared_runs = self._workload.shared_runs
+        await (waiting if execution is None else shared_runs.wait(execution, waiting))
+
+    def wait(self, future: concurrent.futures.Future[None]) -> None:
+        """Block this thread until a future is done, without a slot."""
+        self.blocking(partial(self.on_loop, self._wait), future)
+
+    async def _wait(self, future: concurrent.futures.Future[None]) -> None:
+        await self._without_slot(asyncio.wrap_future(future))
 
     def _release(self, permits: list[Permit]) -> None:
         for permit in reversed(permits):

@@ -24,12 +24,12 @@ from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.gates import Limits
 from holon_actors.runtime.hop_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.process_hop import Stage, place_of_whole
 from holon_actors.typed_values.setting_checks import check_one_of
 
 if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
     from holon_actors.runtime.hops import Call, Hops
-    from holon_actors.runtime.process_hop import Stage
 
 __all__ = ["IsolationResolver", "Placement"]
 
@@ -133,7 +133,7 @@ class IsolationResolver:
 
     def _implied(self, flow: AnyFlow) -> str:
         """Return the isolation of a flow that has none of its own."""
-        inherited, place = flow.meta.isolation, summary_of(flow).place
+        inherited, place = flow.meta.isolation, place_of_whole(flow)
         if inherited == "auto" or (place is None and inherited == self._default == "process"):
             return self._default
         return "auto" if place is None or (inherited == "inline" and flow.is_async) else inherited

@@ -9,14 +9,25 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.probe import active_probe
+from holon_actors.flows.stages import summary_of
 from holon_actors.flows.wiring import compile_traced
+from holon_actors.runtime.errors import WorkerCrashed
 from holon_actors.runtime.trace import SpanRecorder, Trace
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.runtime.execution import Execution
 
-__all__ = ["ProcessHop", "Stage"]
+__all__ = ["ProcessHop", "Stage", "place_of_whole"]
+
+
+def place_of_whole(flow: Flow[Any, Any]) -> str | None:
+    """Return where a flow runs as one piece, or None if its parts make their own hops. A `retry` or
+    `fallback` stays in the engine, as it would otherwise die with the process.
+    """
+    place = summary_of(flow).place
+    stays = flow.settings.isolation == "auto" and flow.body.handles(WorkerCrashed)
+    return None if place == "process" and stays else place
 
 
 class Stage:

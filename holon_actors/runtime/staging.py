@@ -36,7 +36,7 @@ from holon_actors.flows.wiring import (
     reported,
 )
 from holon_actors.runtime.hops import Call, Hop, Hops
-from holon_actors.runtime.process_hop import Stage
+from holon_actors.runtime.process_hop import Stage, place_of_whole
 from holon_actors.util.cgroups import available_cores
 
 __all__ = ["Compiler", "Site", "in_order", "needs_staging", "pool_of", "processes_at_once"]
@@ -113,23 +113,24 @@ class Compiler:
                 return self._pipe(flow, pieces, site)
         calls = [self._part(flow, part, site) for part in body.parts]
         if flow.is_async:
-            return body.asynchronous(Wiring(flow.label, calls))
+            blocking = _blocking_parts(flow) if self.has_threads else frozenset()
+            return body.asynchronous(Wiring(flow.label, calls, blocking=blocking))
         if site.here == "loop":
             return body.sync(Wiring(flow.label, calls))
         if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
             hop = partial(self.hops.within, body.limit_s, body.flow.label, calls[0])
             return partial(self.hops.blocking, hop)
-        return body.sync(Wiring(flow.label, calls, self._together(flow, site)))
+        wait = self.hops.wait if _has_to_wait(flow, frozenset()) else None
+        return body.sync(Wiring(flow.label, calls, self._together(flow, site), wait))
 
     def _together(self, flow: AnyFlow, site: Site) -> Any:
-        body = flow.body
-        parts = [summary_of(part.flow) for part in body.parts]
-        concurrent = frozenset(at for at, part in enumerate(parts) if part.leaves_the_loop)
+        body, concurrent = flow.body, _blocking_parts(flow)
         if not concurrent or not isinstance(body, ParallelBody | SplitBody | MapBody):
             return None
         most: float = math.inf
         if isinstance(body, MapBody):
-            usual = processes_at_once() if "process" in parts[0].isolations else _THREADS_AT_ONCE
+            in_processes = "process" in summary_of(body.flow).isolations
+            usual = processes_at_once() if in_processes else _THREADS_AT_ONCE
             limit = body.flow.settings.limit
             most = body.concurrency or (usual if limit is None else limit.most)
         return partial(self.hops.together, concurrent, most)
@@ -165,7 +166,7 @@ class Compiler:
     def _stage(self, flow: AnyFlow, site: Site, *, awaited: bool) -> Call:
         """Return the callable of a node for its parent, which may run elsewhere."""
         summary = summary_of(flow)
-        place = summary.place if self.has_threads else None
+        place = place_of_whole(flow) if self.has_threads else None
         own = frozenset(() if flow.settings.limit is None else (flow.settings.limit,))
         limits = (summary.limits if place == "process" else own) - site.held
         if place == "process":
@@ -225,6 +226,12 @@ class Compiler:
 def pool_of(flow: AnyFlow) -> Limit | None:
     """Return the limit whose processes run a flow, or None for the shared ones."""
     return next(iter(in_order(summary_of(flow).limits)), None)
+
+
+def _blocking_parts(flow: AnyFlow) -> frozenset[int]:
+    """Return the parts that have a stage in a thread or a process."""
+    parts = enumerate(flow.body.parts)
+    return frozenset(at for at, part in parts if summary_of(part.flow).leaves_the_loop)
 
 
 def _has_to_wait(flow: AnyFlow, held: frozenset[Limit]) -> bool:

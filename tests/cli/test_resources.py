@@ -64,8 +64,13 @@ SERVERS = {
     "http": ("serve", "app.py", "--http=127.0.0.1:0"),
     "grpc": ("serve", "app.py", "--grpc=127.0.0.1:0"),
     "mesh": ("serve", "app.py", "--bind=tcp://127.0.0.1:0"),
-    "worker": ("worker", "app.py", "--coordinator=tcp://127.0.0.1:1"),
+    "worker": ("worker", "app.py", "--bind=tcp://127.0.0.1:0"),
 }
+
+
+@pytest.fixture(autouse=True)
+def _own_runtime_directory(environment, tmp_path_factory):
+    environment["XDG_RUNTIME_DIR"] = str(tmp_path_factory.mktemp("run"))
 
 
 @pytest.fixture
@@ -106,7 +111,7 @@ def test_a_server_opens_resources_before_it_is_ready_and_closes_them_when_it_sto
     [
         *((command, "auto") for command in SERVERS.values()),
         (SERVERS["http"], "process"),
-        (("consume", "app.py", "--redis=redis://127.0.0.1:1", "--stream=texts"), "auto"),
+        (("consume", "app.py", "--redis=redis://127.0.0.1:1", "--stream=a", "--group=b"), "auto"),
         (("run", "app.py", "--input=a"), "process"),
     ],
     ids=[*SERVERS, "http in a process", "consume", "run"],

@@ -132,8 +132,8 @@ def test_callers_that_share_an_error_get_paths_of_their_own() -> None:
         return await asyncio.gather(first(1), second(1), return_exceptions=True)
 
     error, again = asyncio.run(main())
-    assert error is again
-    assert error.__notes__ == ["flow path: pipe[0]/memoize/fail", "flow path: parallel.a/memoize"]
+    assert error.__notes__ == ["flow path: pipe[0]/memoize/fail"]
+    assert again.__notes__ == ["flow path: parallel.a/memoize/fail"]
 
 
 def test_the_path_ends_at_the_leaf_even_if_its_code_runs_flows() -> None:

@@ -92,7 +92,7 @@ async def test_a_call_that_waits_for_the_limit_ends_at_its_deadline(shape, is_as
         clock.skip(HOUR_S)
         with pytest.raises(ExecutionTimeout):
             await late
-        await until(lambda: not engine.stats().waiting)
+        await until(lambda: not engine.stats().waiting_for_children)
         held.let_go()
         assert [await first, await engine.execute(held.flow, 2)] == held.started == [0, 2]
 
@@ -104,7 +104,7 @@ async def test_calls_that_wait_for_the_limit_count_towards_the_size_of_the_queue
         for n in range(4):
             engine.submit(shape(held.flow), n)
             await until(lambda: engine.stats().running == 1 and held.started)
-        await until(lambda: engine.stats().queued + engine.stats().waiting == 3)
+        await engine.execute(flow(abs), -1)  # it has a free slot, and starts after them
         with pytest.raises(EngineOverloaded):
             engine.submit(shape(held.flow), 4)
         held.let_go()
@@ -116,11 +116,28 @@ async def test_a_thousand_calls_that_wait_at_a_sync_stage_do_not_take_a_thread_e
     async with Engine() as engine:
         before = threading.active_count()
         executions = [engine.submit(composition, n) for n in range(1000)]
-        await until(lambda: engine.stats().waiting > 100 and engine.stats().running == 1)
+        await until(
+            lambda: engine.stats().waiting_for_children > 100 and engine.stats().running == 1
+        )
         await engine.execute(flow(abs), -1)
         assert threading.active_count() - before < 200
         held.let_go()
         assert await asyncio.gather(*executions) == list(range(1000))
+
+
+async def test_callers_that_wait_for_a_cached_result_leave_a_slot_to_the_call_that_computes_it(
+    until,
+):
+    held = Held(1, is_async=False)
+    cached = held.flow.memoize()
+    async with Engine(max_concurrency=2) as engine:
+        first = engine.submit(held.flow, 0)
+        await until(lambda: held.started)
+        executions = [engine.submit(cached, 1) for _ in range(5)]
+        await until(lambda: engine.stats().waiting_for_children == 5)
+        held.let_go()
+        assert await asyncio.gather(first, *executions) == [0, 1, 1, 1, 1, 1]
+    assert held.started == [0, 1]
 
 
 async def test_each_engine_has_the_whole_limit(until):

@@ -24,6 +24,9 @@ class Job:
     nested: bool = False
     rank: tuple[float, int] | None = None
     waiting: bool = False
+    limits: None = None
+    permits: tuple[()] = ()
+    parked: bool = False
 
 
 def make(

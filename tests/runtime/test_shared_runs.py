@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from contextvars import ContextVar
+from dataclasses import dataclass
 
 import pytest
 
@@ -145,6 +146,42 @@ async def test_authenticated_callers_do_not_get_each_others_results(shared):
         assert await asyncio.gather(*executions) == ["ada", "bob", "ada"]
         with pytest.raises(Unauthenticated):
             await engine.execute(shared, 0)
+
+
+@dataclass(frozen=True, slots=True)
+class Frozen(Exception):
+    code: int
+
+
+class Picky(Exception):
+    def __init__(self, *, status):
+        super().__init__(f"status {status}")
+        self.status = status
+
+
+@pytest.mark.parametrize(
+    "raised",
+    [
+        FileNotFoundError(2, "no such file", "weights.onnx"),
+        ImportError("no module", name="torch"),
+        ExceptionGroup("several", [KeyError("a")]),
+        Frozen(7),
+        Picky(status=503),
+    ],
+    ids=lambda error: type(error).__name__,
+)
+async def test_each_caller_of_a_failed_batch_gets_the_error_with_its_own_path(raised):
+    def embed(_):
+        raise raised
+
+    batched = flows.batch(embed, 2, 3600.0)
+    callers = flow(flow(int) | batched, name="one"), flow(flow(int) | batched, name="other")
+    found = await asyncio.gather(*(caller(0) for caller in callers), return_exceptions=True)
+    for caller, error in zip(("one", "other"), found, strict=True):
+        assert error.__notes__ == [f"flow path: {caller}[1]/batch/embed"]
+        assert (type(error), str(error)) == (type(raised), str(raised))
+        for name in ("filename", "name", "exceptions", "code", "status"):
+            assert getattr(error, name, None) == getattr(raised, name, None)
 
 
 @virtual

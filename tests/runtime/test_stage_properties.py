@@ -39,7 +39,7 @@ class Compositions:
     has_async: bool = False
 
     def new(self):
-        self.functions, self.failing = 0, self.rng.randrange(12)
+        self.functions, self.failing = 0, self.rng.randrange(6)
         self.has_async = self.rng.random() < 0.6
         return self.node(3)
 
@@ -105,7 +105,7 @@ async def outcome_of(call):
 
 
 async def is_idle(engine, until):
-    await until(lambda: not (engine.stats().slots or engine.stats().waiting))
+    await until(lambda: not engine.stats().leases)
     await until(lambda: not engine._planner.gates._gates)
     return not engine.stats().queued
 
@@ -128,7 +128,7 @@ async def test_the_result_the_error_and_its_path_are_those_of_a_direct_call(
             expected = await outcome_of(partial(composition.apply, value))
             submit = partial(engine.submit, composition, value, trace=case % 3 == 0)
             found = await asyncio.gather(*(outcome_of(submit) for _ in range(3)))
-            assert found == [expected] * 3, (case, composition.graph().nodes)
+            assert found == [expected] * 3, (case, [n.id for n in composition.graph().nodes])
             failures += isinstance(expected, tuple)
         assert await is_idle(engine, until)
     assert 0.1 < failures / count < 0.9
@@ -136,7 +136,7 @@ async def test_the_result_the_error_and_its_path_are_those_of_a_direct_call(
 
 @pytest.mark.parametrize(("isolations", "count"), CASES)
 async def test_a_cancel_or_timeout_at_any_point_leaves_nothing_behind(
-    isolations, count, tmp_path, until
+    isolations, count, tmp_path, until, caplog
 ):
     """The fixtures check for threads and processes."""
     journal, clock = tmp_path / "journal", LoopClock()
@@ -154,9 +154,10 @@ async def test_a_cancel_or_timeout_at_any_point_leaves_nothing_behind(
                 made.rng.choice(executions).cancel()
             for found in await asyncio.gather(*executions, return_exceptions=True):
                 is_interrupted = isinstance(found, asyncio.CancelledError | ExecutionTimeout)
-                assert is_interrupted or isinstance(found, int | LookupError)
+                assert is_interrupted or isinstance(found, int | LookupError), found
                 interrupted += is_interrupted
             assert await is_idle(engine, until)
     assert interrupted
+    assert not [record for record in caplog.records if record.levelname == "ERROR"]
     assert pids_in(journal, "open") == pids_in(journal, "close")
     assert asyncio.all_tasks() <= tasks

@@ -100,7 +100,8 @@ async def test_branches_run_concurrently_in_one_slot_and_keep_their_order(
         assert await engine.execute(composition, value) == [0, 1, 2]
 
 
-async def test_of_several_failed_branches_the_first_by_position_counts():
+@pytest.mark.parametrize("last", [flow(abs), visit_async()], ids=["sync", "async"])
+async def test_of_several_failed_branches_the_first_by_position_counts(last):
     second_failed = threading.Event()
 
     @flow(isolation="thread")
@@ -115,7 +116,7 @@ async def test_of_several_failed_branches_the_first_by_position_counts():
 
     async with Engine() as engine:
         with pytest.raises(KeyError, match="first") as caught:
-            await engine.execute(flows.parallel([first, second]), 0)
+            await engine.execute(flows.parallel([first, second, last]), [])
     assert failure_path(caught.value) == "parallel[0]/first"
 
 
@@ -138,7 +139,8 @@ async def test_a_trace_has_the_stages_of_every_hop(isolation):
     async with Engine() as engine:
         execution = engine.submit(composition, [], trace=True)
         await execution
-    assert [span.path for span in execution.trace] == [n.id for n in composition.graph().nodes]
+    paths = sorted(span.path for span in execution.trace)
+    assert paths == sorted(node.id for node in composition.graph().nodes)
 
 
 async def unchanged(value):
@@ -202,8 +204,11 @@ async def test_a_stage_whose_process_dies_can_be_retried_within_its_composition(
     async with Engine() as engine:
         with pytest.raises(WorkerCrashed, match="dies_once"):
             await engine.execute(flow(str) | dies_once, tmp_path / "first")
-        retried = flow(str) | dies_once.retry(1, delay=0)
-        assert await engine.execute(retried, tmp_path / "second") == "done"
+        retried = dies_once.retry(1, delay=0)
+        assert await engine.execute(retried, tmp_path / "alone") == "done"
+        assert await engine.execute(flow(str) | retried, tmp_path / "stage") == "done"
+        outcome = await engine.execute(dies_once.result(), tmp_path / "result")
+        assert isinstance(outcome.error, WorkerCrashed)
 
 
 @system

@@ -24,7 +24,7 @@ from tests.support.soak import SOAK
 TESTS = Path(__file__).parents[1]
 
 TIERS = ("quick", "system", "services")
-SERVICES = ("kafka", "redis", "etcd", "browser", "diagrams", "backends", "hosts")
+SERVICES = ("kafka", "redis", "etcd", "browser", "diagrams", "backends", "hosts", "model")
 
 SYSTEM_DIRECTORIES = (
     "actors/process",

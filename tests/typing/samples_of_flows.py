@@ -192,4 +192,4 @@ async def mistaken(text: str, *, session: str = needs(session)) -> str:  # E: as
 
 reveal_type(needs(words))  # T: list[str]
 reveal_type(known.batch(8, 0.1))  # T: AsyncFlow[str, bool]
-reveal_type((show | known.batch(8, 0.1)).apply(1))  # T: Coroutine[Any, Any, bool]
+inc | known.batch(8, 0.1)  # E: operator

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, overload
 from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, B, C, D, FunctionOf
-from holon_actors.flows.combinators.group import first_of, first_success, gather_all
+from holon_actors.flows.combinators.group import first_of, first_success, gather_parts
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
@@ -62,7 +62,7 @@ class ParallelBody(Body):
         collect = self._collect
 
         async def run(value: Any) -> Any:
-            return collect(await gather_all([call(value) for call in calls]))
+            return collect(await gather_parts(wiring.blocking, [(call, value) for call in calls]))
 
         return run
 
@@ -249,10 +249,11 @@ class SplitBody(Body):
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         divide, *calls = wiring.calls
+        blocking = frozenset(part - 1 for part in wiring.blocking if part)
 
         async def run(value: Any) -> Any:
             pieces = self._inputs(await divide(value))
-            return await gather_all([call(p) for call, p in zip(calls, pieces, strict=True)])
+            return await gather_parts(blocking, list(zip(calls, pieces, strict=True)))
 
         return run
 

@@ -6,14 +6,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
+from concurrent.futures import Future
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from threading import Event, Lock, get_ident
+from threading import Lock, get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._cache import MISSING, Cache, key_of
+from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
 from holon_actors.flows.combinators.sharing import ResultStore, StoredBody
@@ -44,10 +46,11 @@ class _Computation:
     __slots__ = ("done", "error", "owner", "value")
 
     def __init__(self) -> None:
-        self.done = Event()
+        self.done: Future[None] = Future()
+        self.done.set_running_or_notify_cancel()  # so that no waiter can cancel it
         self.owner = get_ident()
         self.value: Any = None
-        self.error: BaseException | None = None
+        self.error: SharedError | None = None
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -108,44 +111,49 @@ class MemoizeBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
-        label = wiring.label
+        label, wait = wiring.label, wiring.wait
 
         def run(value: Any) -> Any:
             key = self._key(value, label)
+            # A call that keeps its slot, or the event loop, must not wait for one that needs it.
+            running = key, wait is None
             with self._lock:
                 known = self._cache.get(key, current_clock().monotonic())
                 if known is not MISSING:
                     return known
-                computation = self._computations.get(key)
+                computation = self._computations.get(running)
                 is_first = computation is None
                 if computation is None:
-                    computation = self._computations[key] = _Computation()
+                    computation = self._computations[running] = _Computation()
             if is_first:
-                return self._compute(key, computation, call, value)
+                return self._compute(running, computation, call, value)
             if computation.owner == get_ident():
                 # The computation needs its own result: recurse, as without a cache.
                 return call(value)
-            computation.done.wait()
-            if isinstance(computation.error, StageCancelled):  # only its own caller has given up
+            computation.done.result() if wait is None else wait(computation.done)
+            if computation.error is None:
+                return computation.value
+            error = computation.error.copy()
+            if isinstance(error, StageCancelled):  # only its own caller has given up
                 return run(value)
-            if computation.error is not None:
-                raise computation.error
-            return computation.value
+            raise error
 
         return run
 
-    def _compute(self, key: Hashable, computation: _Computation, call: SyncCall, value: Any) -> Any:
+    def _compute(
+        self, running: tuple[Hashable, bool], computation: _Computation, call: SyncCall, value: Any
+    ) -> Any:
         try:
             computation.value = call(value)
         except BaseException as error:
-            computation.error = error
+            computation.error = SharedError(error)
             raise
         finally:
             with self._lock:
                 if computation.error is None:
-                    self._cache.put(key, computation.value, current_clock().monotonic())
-                del self._computations[key]
-            computation.done.set()
+                    self._cache.put(running[0], computation.value, current_clock().monotonic())
+                del self._computations[running]
+            computation.done.set_result(None)
         return computation.value
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:

@@ -71,6 +71,9 @@ class RetryBody(Body):
     def details(self) -> dict[str, Any]:
         return {"max_retries": self.policy.max_retries, "backoff": self.policy.backoff}
 
+    def handles(self, kind: type[Exception]) -> bool:
+        return issubclass(kind, self.retry_on)
+
     def _again(self, failed: int, error: Exception) -> bool:
         """Decide on another run after `failed` failures. Wrong input is not retried, as it stays
         wrong.
@@ -219,6 +222,9 @@ class FallbackBody(Body):
         """The first flow and its replacement."""
         return (Part(".first", self.flow), Part(".other", self.other))
 
+    def handles(self, kind: type[Exception]) -> bool:
+        return True
+
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         first, other = wiring.calls
 
@@ -331,6 +337,9 @@ class ResultBody(Body):
     def parts(self) -> tuple[Part, ...]:
         """The flow whose outcome is wrapped."""
         return (Part("", self.flow),)
+
+    def handles(self, kind: type[Exception]) -> bool:
+        return True
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls

@@ -10,7 +10,7 @@ end the event loop, and with it the whole program.
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Generator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.errors import add_note
@@ -18,7 +18,7 @@ from holon_actors.flows.results import Ok
 from holon_actors.util.interrupts import EXITS, is_from_user
 
 if TYPE_CHECKING:
-    from asyncio import Task
+    from asyncio import Future, Task
 
 
 _NOTED_MAX = 5
@@ -84,6 +84,58 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
         return [task.result() for task in tasks]
     # Raised outside the except block, so that the group does not show up as its context.
     raise first_of([_original(error) for error in failure.exceptions])
+
+
+class FailureOrder:
+    """Makes the first failure by position count among the branches of one call, as it does in a
+    direct call, where stages that block run in turn. A branch that fails cancels the later ones,
+    and holds its error back until the earlier ones that block have succeeded.
+    """
+
+    def __init__(self) -> None:
+        self._running: dict[int, tuple[Task[Any], Future[None] | None]] = {}
+        self._failed_at: int | None = None
+
+    async def run(
+        self, position: int, blocks: bool, call: Callable[..., Coroutine[Any, Any, Any]], *args: Any
+    ) -> Any:
+        """Run a branch in the current task, which `gather_all` has started."""
+        from asyncio import CancelledError, current_task, wait  # noqa: PLC0415
+
+        if self._failed_at is not None and position > self._failed_at:
+            raise CancelledError
+        task = current_task()
+        assert task is not None
+        ended = task.get_loop().create_future() if blocks else None
+        self._running[position] = task, ended
+        try:
+            return await call(*args)
+        except Exception:
+            if earlier := self._fail(position):
+                await wait(earlier)  # if one of them fails, it cancels this task
+            raise
+        finally:
+            del self._running[position]
+            if ended is not None:
+                ended.set_result(None)
+
+    def _fail(self, position: int) -> list[Future[None]]:
+        self._failed_at = position if self._failed_at is None else min(position, self._failed_at)
+        for later in [each for each in self._running if each > position]:
+            self._running[later][0].cancel()
+        return [end for at, (_, end) in self._running.items() if at < position and end is not None]
+
+
+def gather_parts(
+    blocking: frozenset[int], work: Sequence[tuple[Callable[..., Coroutine[Any, Any, Any]], Any]]
+) -> Coroutine[Any, Any, list[Any]]:
+    """Like `gather_all`, for calls with their inputs. Those at the positions `blocking` have a
+    stage in a thread or a process.
+    """
+    if not blocking:
+        return gather_all([call(value) for call, value in work])
+    order = FailureOrder()
+    return gather_all([order.run(at, at in blocking, *piece) for at, piece in enumerate(work)])
 
 
 def first_of(errors: Sequence[BaseException]) -> BaseException:

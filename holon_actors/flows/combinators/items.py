@@ -15,13 +15,15 @@ from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
-from holon_actors.flows.combinators.group import gather_all
+from holon_actors.flows.combinators.group import FailureOrder, gather_all
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.wiring import extend_path
 from holon_actors.typed_values.setting_checks import check_integer
+
+_EachAsync = Callable[[int, Any], Coroutine[Any, Any, Any]]
 
 
 def items_of(value: Any, label: str) -> Iterable[Any]:
@@ -78,10 +80,10 @@ class MapBody(Body):
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         label, limit = wiring.label, self.concurrency
-        each = _each_async(wiring, self.flow)
+        call = _each_async(wiring, self.flow)
 
         async def run(value: Any) -> Any:
-            items = list(items_of(value, label))
+            items, each = list(items_of(value, label)), _in_order(wiring, call)
             if limit is None or limit >= len(items):
                 return await gather_all([each(at, item) for at, item in enumerate(items)])
             results: list[Any] = [None] * len(items)
@@ -155,10 +157,10 @@ class FilterBody(Body):
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         label = wiring.label
-        test = _each_async(wiring, self.predicate)
+        call = _each_async(wiring, self.predicate)
 
         async def run(value: Any) -> Any:
-            items = list(items_of(value, label))
+            items, test = list(items_of(value, label)), _in_order(wiring, call)
             kept = await gather_all([test(at, item) for at, item in enumerate(items)])
             return [item for item, keep in zip(items, kept, strict=True) if keep]
 
@@ -264,9 +266,15 @@ def _each_sync(wiring: Wiring[SyncCall], part: Flow[Any, Any]) -> Callable[[int,
     return each
 
 
-def _each_async(
-    wiring: Wiring[AsyncCall], part: Flow[Any, Any]
-) -> Callable[[int, Any], Coroutine[Any, Any, Any]]:
+def _in_order(wiring: Wiring[AsyncCall], each: _EachAsync) -> _EachAsync:
+    """Return `each` for the items of one call."""
+    if not wiring.blocking:
+        return each
+    order = FailureOrder()
+    return lambda at, item: order.run(at, True, each, at, item)
+
+
+def _each_async(wiring: Wiring[AsyncCall], part: Flow[Any, Any]) -> _EachAsync:
     """Return the callable of `part`, which adds the item's number to the path of a failure."""
     (call,) = wiring.calls
     label = wiring.label

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from threading import Barrier, Event
 from typing import Any
 
@@ -81,12 +81,12 @@ def test_threads_that_wait_get_the_result_or_the_error_of_the_run(
 ) -> None:
     somebody_waits = Event()
 
-    class NoticedEvent(Event):
-        def wait(self, timeout: float | None = None) -> bool:
+    class NoticedFuture(Future):
+        def result(self, timeout: float | None = None) -> None:
             somebody_waits.set()
-            return super().wait(timeout)
+            return super().result(timeout)
 
-    monkeypatch.setattr(caching, "Event", NoticedEvent)
+    monkeypatch.setattr(caching, "Future", NoticedFuture)
     counted = Counted(error)
 
     def slow(x: int) -> Any:
@@ -96,7 +96,7 @@ def test_threads_that_wait_get_the_result_or_the_error_of_the_run(
     cached = flows.memoize(slow).result()
     with ThreadPoolExecutor(2) as pool:
         outcomes = list(pool.map(cached, [1, 1]))
-    assert outcomes == [Err(error) if error else Ok(1)] * 2
+    assert list(map(repr, outcomes)) == [repr(Err(error) if error else Ok(1))] * 2
     assert counted.inputs == [1]
 
 

@@ -69,6 +69,7 @@ async def test_instances_whose_names_begin_alike_are_told_apart(source: Source) 
         await discovery.withdraw(node)
 
 
+@pytest.mark.system
 async def test_a_node_at_the_name_of_its_host_is_found_at_the_interface(source: Source) -> None:
     """As with `bind="tcp://0.0.0.0:7001"`. Others may not be able to look up the name."""
     discovery, node = source.discovery(), NodeAddress("tcp://build-7.test:7001")

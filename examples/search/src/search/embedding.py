@@ -24,14 +24,14 @@ class MiniLM:
     def __init__(self, name: str, threads: int) -> None:
         import onnxruntime
         from huggingface_hub import hf_hub_download
-        from tokenizers import Tokenizer
+        from tokenizers import Padding, Tokenizer, Truncation
 
         def file(path: str) -> str:
             return str(Path(name, path)) if Path(name).is_dir() else hf_hub_download(name, path)
 
-        self.tokenizer = Tokenizer.from_file(file("tokenizer.json"))
-        self.tokenizer.enable_truncation(512)
-        self.tokenizer.enable_padding()
+        tokenizer = Tokenizer.from_file(file("tokenizer.json"))
+        tokenizer.truncation, tokenizer.padding = Truncation(512), Padding()
+        self.tokenizer = tokenizer.compile()
         options = onnxruntime.SessionOptions()
         options.intra_op_num_threads = threads
         self.session = onnxruntime.InferenceSession(file("onnx/model.onnx"), options)
@@ -47,7 +47,7 @@ class MiniLM:
 
 def lexical(texts: list[str]) -> Matrix:
     """Count the words of each text. It needs no model, and finds only texts with the same words."""
-    counts = np.zeros((len(texts), 1024), np.float32)
+    counts = np.zeros((len(texts), 4093), np.float32)
     for row, text in zip(counts, texts, strict=True):
         for word in re.findall(r"\w+", text.casefold()):
             row[zlib.crc32(word.encode()) % len(row)] += 1
