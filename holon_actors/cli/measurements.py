@@ -8,8 +8,8 @@ benchmarks.
 from __future__ import annotations
 
 import asyncio
-import statistics
 import math
+import statistics
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator

@@ -86,6 +86,7 @@ class _Injector:
         self._positional = body.parameters.positional
         # The inputs behind a resource's parameter have to be passed by name.
         self._by_position = body.inputs_before_resources
+        self._closes = any(each.scope == "call" for each in self._needs.values())
 
     def _bind(
         self, args: tuple[Any, ...], kwargs: Keywords
@@ -109,6 +110,10 @@ class _Injector:
             with _own_resources():
                 return self.call(*args, **kwargs)
         args, kwargs, needed = self._bind(args, kwargs)
+        if not self._closes:  # the common case, without the time that an exit stack takes
+            for name, each in needed.items():
+                kwargs[name] = shared.get(each, self._flow)
+            return self._function(*args, **kwargs)
         with ExitStack() as stack:
             return self._function(*args, **kwargs, **_Call(shared, self._flow).open(needed, stack))
 

@@ -17,7 +17,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, ParamSpec, Self, TypeVar, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Generic,
+    NoReturn,
+    ParamSpec,
+    Protocol,
+    Self,
+    TypeVar,
+    overload,
+)
 
 from holon_actors.flows import _fluent, wiring
 from holon_actors.flows._body import Body
@@ -40,7 +50,18 @@ Out = TypeVar("Out", covariant=True)  # noqa: PLC0105
 P = ParamSpec("P")
 Next = TypeVar("Next")
 Item = TypeVar("Item")
+First = TypeVar("First")
 Awaited = Coroutine[Any, Any, Next]
+
+
+if TYPE_CHECKING:
+
+    class _Function(Protocol[In, Out]):
+        """The left side of `|` if that is no flow. A flow has its more exact `__or__`."""
+
+        @property
+        def __code__(self) -> object: ...
+        def __call__(self, value: In, /) -> Out: ...
 
 
 class Flow(_fluent.Fluent, Generic[In, Out]):
@@ -181,7 +202,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         def pipe(self, other: Any, second: Any, /, *rest: Any) -> Any: ...
 
     if not TYPE_CHECKING:
-        # Hidden from mypy, which would prefer this method to the more exact `__or__` on the left.
+        # The subclasses declare its types.
         def __ror__(self, other: Any) -> Any:
             return _fluent.pipe(other, self) if callable(other) else NotImplemented
 
@@ -223,6 +244,11 @@ class SyncFlow(Flow[In, Out]):
         def __or__(self, other: Callable[[Out], Next], /) -> SyncFlow[In, Next]: ...
 
         @overload
+        def __ror__(self, other: _Function[First, Awaited[In]], /) -> AsyncFlow[First, Out]: ...
+        @overload
+        def __ror__(self, other: _Function[First, In], /) -> SyncFlow[First, Out]: ...
+
+        @overload
         def pipe(self, other: AsyncFlow[Out, Next], /) -> AsyncFlow[In, Next]: ...
         @overload
         def pipe(self, other: SyncFlow[Out, Next], /) -> SyncFlow[In, Next]: ...
@@ -260,6 +286,10 @@ class AsyncFlow(Flow[In, Out]):
         def __or__(self, other: Callable[[Out], Awaited[Next]], /) -> AsyncFlow[In, Next]: ...
         @overload
         def __or__(self, other: Callable[[Out], Next], /) -> AsyncFlow[In, Next]: ...
+
+        def __ror__(
+            self, other: _Function[First, In | Awaited[In]], /
+        ) -> AsyncFlow[First, Out]: ...
 
         @overload
         def pipe(self, other: Flow[Out, Next], /) -> AsyncFlow[In, Next]: ...

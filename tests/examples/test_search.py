@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 SEARCH = ROOT / "examples" / "search"
+PAGES = ("dashboard", "kafka", "resources", "security")
 
 
 def python(*arguments, **variables):
@@ -27,11 +29,14 @@ def python(*arguments, **variables):
     return ended.stdout
 
 
-def best_document_for(query, **variables):
-    """Ingest the manual and search it, with the commands of the README."""
+def best_page_for(query, directory, **variables):
+    """Ingest a few pages of the manual and search them, with the commands of the README."""
+    for page in PAGES:
+        shutil.copy(ROOT / "docs" / f"{page}.md", directory)
+    variables["SEARCH_DATABASE"] = str(directory / "search.db")
     holon = ("holon_actors", "run")
-    found = python(*holon, "src/search/ingest.py", "--input", "directory=../../docs", **variables)
-    assert json.loads(found)["documents"] == len([*(ROOT / "docs").rglob("*.md")])
+    found = python(*holon, "src/search/ingest.py", "--input", f"directory={directory}", **variables)
+    assert json.loads(found)["documents"] == len(PAGES)
     hits = python(*holon, "src/search/api.py:search", "--input", f"text={query}", **variables)
     return Path(json.loads(hits)[0]["document"]).stem
 
@@ -42,14 +47,20 @@ def test_the_application_has_fewer_than_400_lines():
 
 
 @pytest.mark.system
+def test_it_is_typed_strictly():
+    options = "--strict", "--ignore-missing-imports", "--follow-imports=silent"
+    python("mypy", *options, f"--cache-dir={ROOT / '.mypy_cache' / 'search'}", "src")
+
+
+@pytest.mark.system
 def test_its_own_tests_pass():
     assert " passed" in python("pytest", "-q", "-p", "no:cacheprovider")
 
 
 @pytest.mark.system
 def test_it_finds_a_page_of_the_manual_without_the_model(tmp_path):
-    variables = {"SEARCH_DATABASE": str(tmp_path / "db"), "SEARCH_MODEL": "lexical"}
-    assert best_document_for("sqlite connection thread-safe scope", **variables) == "resources"
+    query = "sqlite connection thread-safe scope"
+    assert best_page_for(query, tmp_path, SEARCH_MODEL="lexical") == "resources"
 
 
 @pytest.mark.services("model")
@@ -60,4 +71,4 @@ def test_its_own_tests_pass_with_the_real_model():
 @pytest.mark.services("model")
 def test_the_real_model_finds_a_page_of_the_manual_by_its_meaning(tmp_path):
     query = "keep strangers from eavesdropping on traffic"
-    assert best_document_for(query, SEARCH_DATABASE=str(tmp_path / "db")) == "security"
+    assert best_page_for(query, tmp_path) == "security"

@@ -169,6 +169,21 @@ reveal_type(flows.constant("a"))  # T: SyncFlow[object, str]
 flows.retry(inc) | slug  # E: operator
 
 
+# A plain function can be on the left.
+async def count(text: str) -> int:
+    return len(text)
+
+
+def length(text: str) -> int:
+    return len(text)
+
+
+reveal_type(length | show)  # T: SyncFlow[str, str]
+reveal_type(count | show)  # T: AsyncFlow[str, str]
+reveal_type(length | fetch)  # T: AsyncFlow[str, str]
+plain | show  # E: operator
+
+
 # A parameter with `needs` is checked against its resource, and is no input of the flow.
 @resource
 def words() -> Iterator[list[str]]:

@@ -49,7 +49,9 @@ add = flow(
 )
 
 search = flow(
-    query | flows.parallel(query=flows.identity, vector=query_text | embed) | flows.merge(nearest),
+    flow(query)
+    | flows.parallel(query=flows.identity, vector=query_text | embed)
+    | flows.merge(nearest),
     name="search",
     description="Return the passages that best match a text.",
 )

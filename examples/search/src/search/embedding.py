@@ -16,6 +16,7 @@ Matrix = NDArray[np.float32]
 Embedder = Callable[[list[str]], Matrix]
 
 PROCESSES = 2
+TOKENS_MAX = 256  # the model reads no further; 100 words of prose are about half of that
 
 
 class MiniLM:
@@ -30,7 +31,7 @@ class MiniLM:
             return str(Path(name, path)) if Path(name).is_dir() else hf_hub_download(name, path)
 
         tokenizer = Tokenizer.from_file(file("tokenizer.json"))
-        tokenizer.truncation, tokenizer.padding = Truncation(512), Padding()
+        tokenizer.truncation, tokenizer.padding = Truncation(TOKENS_MAX), Padding()
         self.tokenizer = tokenizer.compile()
         options = onnxruntime.SessionOptions()
         options.intra_op_num_threads = threads
