@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ResourceSet", "current_resources", "outside_engines", "override_of"]
 
-_OPENING_S = 10.0  # for which closing waits for a thread that is still opening its resource
+_OPENING_S = 3.0  # for which closing waits for a thread that is still opening its resource
 
 # Of the worker process or the direct call that runs in this context.
 outside_engines: ContextVar[ResourceSet | None] = ContextVar("holon_resources", default=None)

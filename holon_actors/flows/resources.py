@@ -97,6 +97,8 @@ def _copy_of(function: Callable[..., Any], scope: Scope, token: Token) -> Resour
 
 def _check_parameters(checked: Resource[Any]) -> None:
     where = f"resource {checked.name!r}"
+    if getattr(checked.function, "__globals__", {}).get("__name__") == "contextlib":
+        raise ConfigError(f"{where}: remove the decorator from contextlib; @resource does its work")
     for needed in checked.needs.values():
         if checked.scope == "engine" and needed.scope == "call":
             raise ConfigError(

@@ -7,14 +7,15 @@ import pickle
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows import Flow
 from holon_actors.flows.resource_set import ResourceSet, outside_engines
 from holon_actors.flows.resources import OVERRIDES, Override
-from holon_actors.flows.stages import summary_of
 from holon_actors.interprocess.module_places import with_places
 from holon_actors.util.retry_log import cause_of
+
+if TYPE_CHECKING:
+    from holon_actors.runtime.process_hop import Stage
 
 __all__ = ["WorkerResources", "packed_overrides"]
 
@@ -67,10 +68,10 @@ class WorkerResources:
             OVERRIDES[:] = filter(None, self._overrides.values())
         return "holon_actors.flows._injection" in sys.modules
 
-    def open_for(self, flow: Any) -> None:
-        """Open the resources of a flow or a stage. Raises `ResourceError`."""
-        needed = summary_of(flow if isinstance(flow, Flow) else flow.flow).resources
-        self._open.open_all(needed, flow.meta.name)
+    def open_for(self, stage: Stage) -> None:
+        """Open the resources of a stage. Raises `ResourceError`."""
+        name = stage.meta.name if stage.flow.body.parts else stage.flow.meta.name
+        self._open.open_all(stage.resources, name)
 
     def close(self) -> Exception | None:
         """Close all resources. Returns the error of one that failed to close."""

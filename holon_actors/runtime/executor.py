@@ -172,7 +172,7 @@ class Executor(Actor):
         engine_state, jobs = self._engine_state, lease.jobs
         placement = jobs[0].placement if jobs else None  # only jobs without a limit share a lease
         pool = engine_state.processes.of(None if placement is None else placement.pool)
-        slot = await pool.take()
+        slot = await pool.take(None if placement is None else placement.loads)
         self._slot = pool, slot
         clock = engine_state.workload.loop.time
         now = clock()
@@ -183,7 +183,8 @@ class Executor(Actor):
             if execution.withdrawn:
                 continue
             begin(execution, lease, now)
-            engine_state.settle(execution, *await slot.run(execution))
+            loads = None if execution.placement is None else execution.placement.loads
+            engine_state.settle(execution, *await slot.run(execution, loads))
             ended += 1
             now = clock()
         self._slot = None

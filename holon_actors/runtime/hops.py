@@ -85,12 +85,13 @@ class Hops:
     async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> Outcome:
         """Run a stage in a worker process: in one of its own, if it has a limit."""
         pool = self._processes.of(limit)
-        slot = await pool.take()
+        loads = stage if stage.resources else None
+        slot = await pool.take(loads)
         if self._is_closed:
             pool.give_back(slot)
             return False, EngineClosed(self._workload.name, "closed")
         hop = ProcessHop(stage, value, current_execution.get(), self._loop.time())
-        done = self._loop.create_task(slot.run(hop, hop.add_spans))
+        done = self._loop.create_task(slot.run(hop, loads, hop.add_spans))
         done.add_done_callback(lambda _: pool.give_back(slot))
         return await self._until(done, hop.withdraw)
 

@@ -50,7 +50,8 @@ class Placement:
     pool: Limit | None = None  # whose processes run it
     resources: tuple[Resource[Any], ...] = ()  # that it needs in the engine's process
     opens_first: bool = False  # it is sync and on the loop, and could not wait for them
-    in_processes: tuple[tuple[AnyFlow | Stage, Limit | None], ...] = ()
+    in_processes: tuple[tuple[Stage, Limit | None], ...] = ()
+    loads: Stage | None = None  # itself, if it has resources and runs in a process
     is_staged: bool = False  # `apply` makes hops
     blocking_stages: set[str] = field(default_factory=set)  # that were reported
 
@@ -162,7 +163,9 @@ class IsolationResolver:
         placement = Placement(isolation, flow.apply, limits if summary.limits else None)
         if isolation == "process":
             placement.pool = staging.pool_of(flow)
-            placement.in_processes = ((flow, placement.pool),)
+            whole = Stage(flow, flow.label, flow.meta.name)
+            placement.in_processes = ((whole, placement.pool),)
+            placement.loads = whole if whole.resources else None
         elif not staging.needs_staging(flow):
             placement.resources = summary.resources
         else:

@@ -9,9 +9,8 @@ import logging
 from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows import Flow
-from holon_actors.flows.stages import Limit, summary_of
-from holon_actors.runtime.process_hop import ProcessHop, Stage
+from holon_actors.flows.stages import Limit
+from holon_actors.runtime.process_hop import Stage
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
@@ -30,19 +29,19 @@ async def prepare(state: EngineState, name: str, placement: Placement) -> None:
         error = await _prepare_processes(state, stage, limit)
         if error is None:
             continue
-        if summary_of(stage.flow if isinstance(stage, Stage) else stage).resources:
+        if stage.resources:
             raise error
         _log.warning("flow %r will fail when it is called: %s", name, error)
 
 
 async def _prepare_processes(
-    state: EngineState, stage: Flow[Any, Any] | Stage, limit: Limit | None
+    state: EngineState, stage: Stage, limit: Limit | None
 ) -> BaseException | None:
-    pool, now = state.processes.of(limit), state.workload.loop.time()
+    pool = state.processes.of(limit)
 
     async def prepare_one(slot: WorkerSlot) -> tuple[bool, Any]:
         try:
-            return await slot.run(ProcessHop(stage, None, None, now), action="prepare")
+            return await slot.prepare(stage)
         except asyncio.CancelledError:
             await slot.close()
             raise
@@ -50,7 +49,7 @@ async def _prepare_processes(
     async with pool.preparing, AsyncExitStack() as taken:
         slots = []
         for _ in range(1 if limit is None else limit.most):
-            slots.append(await pool.take())
+            slots.append(await pool.take(stage))
             taken.callback(pool.give_back, slots[-1])
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(prepare_one(slot)) for slot in slots]

@@ -39,6 +39,7 @@ class Stage:
         self.flow = flow
         self.path = path
         self.meta = replace(flow.meta, name=name)
+        self.resources = summary_of(flow).resources
 
     def apply(self, value: Any) -> Any:
         """Run the node. Its errors get no note with their path, which is not complete yet."""
@@ -59,7 +60,7 @@ class ProcessHop:
 
     def __init__(
         self,
-        stage: Stage | Flow[Any, Any],
+        stage: Stage,
         value: Any,
         execution: Execution[Any] | None,
         now: float,

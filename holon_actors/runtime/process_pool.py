@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
+    from holon_actors.runtime.process_hop import Stage
     from holon_actors.runtime.worker_slot import WorkerSlot
 
 __all__ = ["ProcessPool", "ProcessPools"]
@@ -25,6 +26,7 @@ class ProcessPool:
     """At most `most` slots for worker processes, each used by one call at a time."""
 
     def __init__(self, most: int, new_slot: Callable[[], WorkerSlot]) -> None:
+        self._most = most
         self._new_slot = new_slot
         self._room = asyncio.Semaphore(most)
         self._idle: list[WorkerSlot] = []  # the last used one last, so that few stay in use
@@ -36,20 +38,19 @@ class ProcessPool:
         """True if no slot is in use."""
         return len(self._idle) == len(self.slots)
 
-    async def take(self) -> WorkerSlot:
-        """Return a slot, once there is one."""
+    async def take(self, loads: Stage | None) -> WorkerSlot:
+        """Return the slot that best suits a call with the resources of `loads`, once there is one."""
         await self._room.acquire()
-        if self._idle:
-            return self._idle.pop()
+        best = max(reversed(self._idle), key=lambda slot: slot.fitness_for(loads), default=None)
+        if best is not None and (best.fitness_for(loads) or len(self.slots) == self._most):
+            self._idle.remove(best)
+            return best
         self.slots.append(self._new_slot())
         return self.slots[-1]
 
     def give_back(self, slot: WorkerSlot) -> None:
         """Return a slot that `take` has given."""
-        if slot.is_started:
-            self._idle.append(slot)
-        else:
-            self._idle.insert(0, slot)  # one that has a process is the better choice
+        self._idle.append(slot)
         self._room.release()
 
 

@@ -11,12 +11,13 @@ import asyncio
 import pickle
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import Context
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import psutil
 
-from holon_actors.flows import current_context
+from holon_actors.flows import ResourceError, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
@@ -47,11 +48,12 @@ from holon_actors.runtime.errors import (
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.flow_codes import FlowCodes
 from holon_actors.runtime.node_timings import NodeTimings
+from holon_actors.runtime.process_hop import ProcessHop, Stage
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 
 if TYPE_CHECKING:
+    from holon_actors.flows.resources import Resource
     from holon_actors.runtime.engine_state import EngineState
-    from holon_actors.runtime.process_hop import ProcessHop
 
 __all__ = ["WorkerSlot"]
 
@@ -80,6 +82,9 @@ class WorkerSlot:
         self._worker: WorkerProcess | None = None
         self._rss_at_start = 0
         self._resources = 0  # that the process has open
+        self._loaded: set[Resource[Any]] = set()  # that a request to prepare has opened
+        self._loading: asyncio.Task[Outcome] | None = None  # it outlasts a caller who gives up
+        self._being_loaded: set[Resource[Any]] = set()
         self._is_shut_down = False
         if engine_state.flow_codes is None:
             engine_state.flow_codes = FlowCodes()
@@ -93,12 +98,64 @@ class WorkerSlot:
     async def run(
         self,
         execution: Call,
+        loads: Stage | None,
         add_spans: Callable[[list[Any], float], None] | None = None,
-        action: str = "run",
     ) -> Outcome:
-        """Run one execution or stage in the worker process, or only "prepare" the process for it.
-        `add_spans` takes the spans of a stage, and the time when it was sent.
+        """Run one execution or stage in the worker process. `add_spans` takes the spans of a stage,
+        and the time when it was sent.
+
+        The resources of `loads` are opened first. A timeout does not end the process meanwhile, or
+        a model that takes longer to load than its callers wait would never be loaded.
         """
+        if self._loading is not None:
+            await _wait_unless_withdrawn(execution, self._loading)
+        if loads is not None and not execution.withdrawn and not self._has_loaded(loads):
+            loading = self._loading = self._loop.create_task(self._load(loads), context=Context())
+            self._being_loaded = self._loaded.union(loads.resources)
+            await _wait_unless_withdrawn(execution, loading)
+            succeeded, error = loading.result() if loading.done() else (True, None)
+            # A composition may not need that resource for this input, or may handle the error.
+            if not succeeded and not (loads.flow.body.parts and isinstance(error, ResourceError)):
+                return False, error
+        if execution.withdrawn:
+            return False, None
+        return await self._request(execution, add_spans, "run")
+
+    def fitness_for(self, loads: Stage | None) -> int:
+        """Return how well the slot suits a call with the resources of `loads`: the higher, the less
+        has to be started and loaded. It is 0 while the slot loads something else.
+        """
+        if self._loading is not None:
+            return 3 if loads is not None and self._being_loaded.issuperset(loads.resources) else 0
+        if loads is not None and self._has_loaded(loads):
+            return 4
+        return 2 if self.is_started else 1
+
+    def _has_loaded(self, stage: Stage) -> bool:
+        return self.is_started and self._loaded.issuperset(stage.resources)
+
+    async def _load(self, stage: Stage) -> Outcome:
+        try:
+            return await self._prepare(stage)
+        finally:
+            self._loading = None
+
+    async def prepare(self, stage: Stage) -> Outcome:
+        """Start the process, and open the resources of a stage in it."""
+        if self._loading is not None:
+            await asyncio.wait([self._loading])
+        return await self._prepare(stage)
+
+    async def _prepare(self, stage: Stage) -> Outcome:
+        call = ProcessHop(stage, None, None, self._loop.time())
+        succeeded, error = await self._request(call, None, "prepare")
+        if succeeded:
+            self._loaded.update(stage.resources)
+        return succeeded, error
+
+    async def _request(
+        self, execution: Call, add_spans: Callable[[list[Any], float], None] | None, action: str
+    ) -> Outcome:
         try:
             code = self._codes.code_of(execution.flow)
             value = _pack_input(execution)
@@ -139,7 +196,7 @@ class WorkerSlot:
         except WorkerDied as died:
             self._worker = None
             if not died.delivered:  # the worker had ended before this request
-                return await self.run(execution, add_spans, action)
+                return await self._request(execution, add_spans, action)
             return False, WorkerCrashed(execution.flow.meta.name, worker.pid, died.exit_code)
         except EngineError as error:  # a limit that this process enforced
             return False, error
@@ -174,6 +231,8 @@ class WorkerSlot:
                     error = None if reply.kind == "ok" else _rebuilt("", worker.pid, reply)
         finally:
             await self.close()
+        if self._loading is not None:
+            await asyncio.wait([self._loading])
         return error
 
     async def _ready_worker(self) -> WorkerProcess:
@@ -183,7 +242,7 @@ class WorkerSlot:
                 return worker
             await self.close()
         worker = await WorkerProcess.start(self._loop, self._forget_pid)
-        self._worker, self._resources = worker, 0
+        self._worker, self._resources, self._loaded = worker, 0, set()
         self._engine_state.worker_pids[worker.pid] = None
         self._rss_at_start = _rss(worker.pid)
         return worker
@@ -271,6 +330,14 @@ class WorkerSlot:
         """
         if _rss(worker.pid) - self._rss_at_start > limit_bytes / 2:
             await self.close()
+
+
+async def _wait_unless_withdrawn(call: Call, task: asyncio.Task[Outcome]) -> None:
+    if not call.withdrawn:
+        gave_up = task.get_loop().create_future()
+        call.stop = gave_up.cancel
+        await asyncio.wait([task, gave_up], return_when=asyncio.FIRST_COMPLETED)
+        call.stop = None
 
 
 def _pack_input(execution: Call) -> Any:

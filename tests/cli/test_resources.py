@@ -127,6 +127,19 @@ def test_a_resource_that_fails_to_open_ends_the_command_with_its_name(
     assert pids_in(tmp_path / "pool.log", "open") == pids_in(tmp_path / "pool.log", "close") != []
 
 
+@pytest.mark.parametrize("isolation", ["auto", "process"])
+def test_a_signal_ends_a_server_that_is_still_loading(isolation, write, start_holon, tmp_path):
+    endless = "import threading; threading.Event().wait()"
+    source = FAILING.replace('raise FileNotFoundError("weights.onnx")', endless)
+    write("app.py", source.format(isolation=isolation))
+    process = start_holon(*SERVERS["http"])
+    wait_for(lambda: pids_in(tmp_path / "pool.log", "open"))
+    process.send_signal(signal.SIGTERM)
+    out, err = process.communicate(timeout=50)
+    assert (out, "Traceback" in err) == ("", False)
+    assert pids_in(tmp_path / "pool.log", "close") == pids_in(tmp_path / "pool.log", "open")
+
+
 def test_a_remote_caller_cannot_see_or_set_a_resource(served):
     process, client = served
     expected = f"hello ada from {process.pid}"

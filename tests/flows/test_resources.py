@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 import threading
-from contextlib import closing
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -290,6 +290,8 @@ def test_mistakes_in_a_declaration_say_what_to_write():
         flow(lambda model=needs(model), /: model)
     with pytest.raises(ConfigError, match="give each parameter a default"):
         resource(lambda path: path)
+    with pytest.raises(ConfigError, match="remove the decorator from contextlib"):
+        resource(contextmanager(yields_twice))
     with pytest.raises(ConfigError, match="scope"):
         resource(list, scope="request")
     with pytest.raises(AttributeError, match="decorate this function with @flow"):

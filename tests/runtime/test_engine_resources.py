@@ -10,7 +10,8 @@ from contextlib import aclosing
 import pytest
 
 from holon_actors import Engine, ResourceError, flow, needs, resource
-from tests.runtime.sample_stages import journaled, pids_in
+from holon_actors.runtime import WorkerCrashed
+from tests.runtime.sample_stages import journaled, pids_in, wait_for
 
 system = pytest.mark.system
 ISOLATIONS = ["inline", "loop", "thread", pytest.param("process", marks=system)]
@@ -64,6 +65,52 @@ async def test_a_sync_flow_can_need_an_async_resource_of_the_engine(isolation, t
     async with Engine() as engine:
         assert await engine.execute(user_of(client, isolation), None) == "client"
     assert (tmp_path / "closed").exists()
+
+
+@system
+@pytest.mark.parametrize("is_stage", [False, True], ids=["whole", "stage"])
+async def test_a_process_goes_on_loading_its_model_when_callers_give_up(is_stage, tmp_path, until):
+    journal, loaded = tmp_path / "journal", tmp_path / "loaded"
+    weights = journaled(journal)
+
+    @resource
+    def model(pid=needs(weights)):
+        wait_for(loaded.exists)
+        return pid
+
+    search = user_of(model, "process")
+    search = flow(bool) | search if is_stage else search
+    async with Engine(max_concurrency=1) as engine:
+        for _ in range(3):
+            execution = engine.submit(search, None)
+            await until(lambda: engine.stats().running and pids_in(journal, "open"))
+            execution.cancel()
+            await until(lambda: not engine.stats().leases)
+        assert await engine.execute(flow(abs, isolation="process"), -1) == 1
+        loaded.touch()
+        assert [await engine.execute(search, None)] == pids_in(journal, "open")
+
+
+@system
+async def test_a_shutdown_ends_a_process_that_is_still_loading(tmp_path, until):
+    journal = tmp_path / "journal"
+    weights = journaled(journal)
+    model = resource(lambda _=needs(weights): wait_for(lambda: False))
+    async with Engine(kill_grace=60) as engine:
+        execution = engine.submit(user_of(model, "process"), None)
+        await until(lambda: pids_in(journal, "open"))
+        execution.cancel()
+    assert pids_in(journal, "close") == pids_in(journal, "open")
+
+
+@system
+async def test_a_process_that_dies_while_it_loads_fails_its_callers():
+    search = user_of(resource(lambda: os._exit(9)), "process")
+    async with Engine() as engine:
+        with pytest.raises(WorkerCrashed, match="search"):
+            await engine.prepare(search)
+        with pytest.raises(WorkerCrashed, match="search"):
+            await engine.execute(search, None)
 
 
 async def test_each_engine_has_its_own_instance():

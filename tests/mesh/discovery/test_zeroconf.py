@@ -13,6 +13,8 @@ from holon_actors import ConfigError
 from holon_actors.mesh import NodeAddress, ZeroconfDiscovery
 from tests.mesh.discovery.conformance import Announcing, Changing, Source, Watcher, nodes
 
+pytestmark = pytest.mark.system
+
 numbers = count()
 
 
@@ -45,7 +47,6 @@ async def source() -> AsyncIterator[Source]:
     await neighbours.put([])
 
 
-@pytest.mark.system
 class TestZeroconfDiscovery(Changing, Announcing):
     """With real packets."""
 
@@ -57,7 +58,6 @@ class TestZeroconfDiscovery(Changing, Announcing):
         await watcher.close()
 
 
-@pytest.mark.system
 async def test_instances_whose_names_begin_alike_are_told_apart(source: Source) -> None:
     discovery = source.discovery()
     for node, number in zip(nodes(7001, 7002), "12", strict=True):
@@ -69,7 +69,6 @@ async def test_instances_whose_names_begin_alike_are_told_apart(source: Source) 
         await discovery.withdraw(node)
 
 
-@pytest.mark.system
 async def test_a_node_at_the_name_of_its_host_is_found_at_the_interface(source: Source) -> None:
     """As with `bind="tcp://0.0.0.0:7001"`. Others may not be able to look up the name."""
     discovery, node = source.discovery(), NodeAddress("tcp://build-7.test:7001")
