@@ -8,7 +8,7 @@ from typing import Any, Generic, TypeVar
 
 from holon_actors import runtime
 from holon_actors.blocking._loop import EndedByBlock, Loop
-from holon_actors.flows import Flow
+from holon_actors.flows import Flow, ResourceError
 
 __all__ = ["Engine", "Execution"]
 
@@ -74,6 +74,10 @@ class Engine(EndedByBlock):
             self._loop.close()
             raise
 
+    def prepare(self, *flows: Flow[Any, Any]) -> None:
+        """Open the resources of these flows now. See `holon_actors.Engine.prepare`."""
+        self._loop.run(self._engine.prepare(*flows))
+
     def execute(self, flow: Flow[Any, T], value: Any = None, **options: Any) -> T:
         """Run a flow and return its result. See `holon_actors.Engine.execute` for arguments and
         errors.
@@ -102,7 +106,12 @@ class Engine(EndedByBlock):
         and stop the thread. Returns the final statistics; so does a second call.
         """
         if self._stats is None:
-            self._stats = self._loop.run(self._engine.shutdown(timeout))
+            try:
+                self._stats = self._loop.run(self._engine.shutdown(timeout))
+            except ResourceError:  # raised after all has stopped
+                self._stats = self.stats()
+                self._loop.close()
+                raise
             self._loop.close()
         return self._stats
 

@@ -39,7 +39,7 @@ class ProcessPool:
         return len(self._idle) == len(self.slots)
 
     async def take(self, loads: Stage | None) -> WorkerSlot:
-        """Return the slot that best suits a call with the resources of `loads`, once there is one."""
+        """Return the best slot for a call with the resources of `loads`, once there is one."""
         await self._room.acquire()
         best = max(reversed(self._idle), key=lambda slot: slot.fitness_for(loads), default=None)
         if best is not None and (best.fitness_for(loads) or len(self.slots) == self._most):

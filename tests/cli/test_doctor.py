@@ -22,7 +22,7 @@ def names(requirements):
 def test_every_requirement_and_extra_of_the_package_is_checked():
     extras = PYPROJECT["optional-dependencies"]
     assert set(REQUIREMENTS) == names(PYPROJECT["dependencies"]) - names(extras["raft"])
-    assert set(EXTRAS) == set(extras) - {"all", "dev", "bench"}
+    assert set(EXTRAS) == set(extras) - {"all", "dev", "bench", "search"}
     for extra, modules in EXTRAS.items():
         assert set(modules) == names(extras[extra]), extra
 

@@ -140,6 +140,14 @@ def test_a_signal_ends_a_server_that_is_still_loading(isolation, write, start_ho
     assert pids_in(tmp_path / "pool.log", "close") == pids_in(tmp_path / "pool.log", "open")
 
 
+def test_an_inspection_names_the_resources_and_opens_none(write, holon, tmp_path):
+    write("app.py", APPLICATION)
+    (found,) = json.loads(holon("inspect", "app.py:search", "--json").out)["flows"]
+    assert found["resources"] == ["model", "pool"]
+    assert "model, pool" in holon("inspect", "app.py:search").out
+    assert not [*tmp_path.glob("*.log")]
+
+
 def test_a_remote_caller_cannot_see_or_set_a_resource(served):
     process, client = served
     expected = f"hello ada from {process.pid}"

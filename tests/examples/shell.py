@@ -17,6 +17,7 @@ from __future__ import annotations
 import contextlib
 import doctest
 import itertools
+import logging
 import os
 import re
 import shlex
@@ -124,7 +125,9 @@ class Shell:
     def _run(self, line: str) -> tuple[int, str]:
         program, *arguments = shlex.split(line)
         if program == "holon" and not _SHELL.search(re.sub(r"'[^']*'", "", line)):
-            ended = CliRunner().invoke(cli, arguments)  # a process of its own would take longer
+            # A process of its own would take longer. It would not have the log handlers of pytest.
+            with patch.object(logging.getLogger(), "handlers", []):
+                ended = CliRunner().invoke(cli, arguments)
             return ended.exit_code, ended.output
         ran = subprocess.run(
             ["/bin/sh", "-c", line],

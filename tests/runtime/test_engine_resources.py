@@ -9,7 +9,7 @@ from contextlib import aclosing
 
 import pytest
 
-from holon_actors import Engine, ResourceError, flow, needs, resource
+from holon_actors import Engine, ResourceError, blocking, flow, needs, resource
 from holon_actors.runtime import WorkerCrashed
 from tests.runtime.sample_stages import journaled, pids_in, wait_for
 
@@ -111,6 +111,22 @@ async def test_a_process_that_dies_while_it_loads_fails_its_callers():
             await engine.prepare(search)
         with pytest.raises(WorkerCrashed, match="search"):
             await engine.execute(search, None)
+
+
+def test_an_engine_for_sync_code_prepares_flows_and_ends_even_if_a_resource_fails_to_close():
+    log = []
+
+    @resource
+    def index():
+        yield log.append("open")
+        raise OSError("disk full")
+
+    engine = blocking.Engine()
+    engine.prepare(user_of(index))
+    assert log == ["open"]
+    with pytest.raises(ResourceError, match="disk full"):
+        engine.shutdown()
+    assert engine.shutdown().state == "closed"
 
 
 async def test_each_engine_has_its_own_instance():

@@ -52,6 +52,8 @@ def _facts(found: Inspection) -> Iterator[tuple[str, str]]:
     if found.version:
         yield "version", found.version
     yield "runs", _runs(found)
+    if found.resources:
+        yield "needs", ", ".join(found.resources)
     yield "input", _schema(found.input_schema)
     yield "output", _schema(found.output_schema)
     yield "graph", _graph(found)
@@ -60,7 +62,8 @@ def _facts(found: Inspection) -> Iterator[tuple[str, str]]:
 def _runs(found: Inspection) -> str:
     marks = {"async": found.is_async, "pure": found.pure, "idempotent": found.idempotent}
     named = [name for name, holds in marks.items() if holds]
-    return ", ".join([f"isolation {found.isolation}", *named])
+    limit = [f"at most {found.max_concurrency} at once"] if found.max_concurrency else []
+    return ", ".join([f"isolation {found.isolation}", *limit, *named])
 
 
 def _schema(schema: dict[str, Any] | None) -> str:

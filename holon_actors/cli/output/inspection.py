@@ -8,6 +8,7 @@ from typing import Any
 
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow, FlowGraph
+from holon_actors.flows.stages import summary_of
 
 __all__ = ["GraphSummary", "Inspection", "inspect_flow"]
 
@@ -36,6 +37,8 @@ class Inspection:
     pure: bool
     idempotent: bool
     isolation: str
+    max_concurrency: int | None
+    resources: tuple[str, ...]  # that its functions need
     input_schema: dict[str, Any] | None
     output_schema: dict[str, Any] | None
     graph: GraphSummary
@@ -56,6 +59,8 @@ def inspect_flow(name: str, flow: Flow[Any, Any]) -> Inspection:
         pure=meta.pure,
         idempotent=meta.idempotent,
         isolation=meta.isolation,
+        max_concurrency=meta.max_concurrency,
+        resources=tuple(each.name for each in summary_of(flow).resources),
         input_schema=_schema(flow.input_schema),
         output_schema=_schema(flow.output_schema),
         graph=_summary(graph),
