@@ -173,14 +173,24 @@ class PerLoop(Generic[S]):
 
     def __init__(self, make: Callable[[], S]) -> None:
         self._make = make
-        self._states: WeakKeyDictionary[asyncio.AbstractEventLoop, S] = WeakKeyDictionary()
+        self._states: WeakKeyDictionary[object, S] = WeakKeyDictionary()
         self._lock = Lock()
 
     def current(self) -> S:
         """Return the state of the running loop."""
-        loop = asyncio.get_running_loop()
+        return self._of(asyncio.get_running_loop())
+
+    def of_engine(self) -> S:
+        """Like `current`, but each engine on the loop has its own. A run that callers share has the
+        resources and processes of one engine, and ends with it.
+        """
+        loop, execution = asyncio.get_running_loop(), current_execution.get()
+        is_on_engine = execution is not None and execution.host.loop is loop
+        return self._of(execution.host.resources if is_on_engine else loop)
+
+    def _of(self, owner: object) -> S:
         with self._lock:
-            state = self._states.get(loop)
+            state = self._states.get(owner)
             if state is None:
-                state = self._states[loop] = self._make()
+                state = self._states[owner] = self._make()
             return state

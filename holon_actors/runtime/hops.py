@@ -93,7 +93,10 @@ class Hops:
         hop = ProcessHop(stage, value, current_execution.get(), self._loop.time())
         done = self._loop.create_task(slot.run(hop, loads, hop.add_spans))
         done.add_done_callback(lambda _: pool.give_back(slot))
-        return await self._until(done, hop.withdraw)
+        outcome = await self._until(done, hop.withdraw)
+        if hop.withdrawn and not outcome[0]:  # by `close`, as a cancelled caller does not get here
+            return False, EngineClosed(self._workload.name, "closed")
+        return outcome
 
     async def within(self, limit_s: float, name: str, call: Call, value: Any) -> Outcome:
         """Run a sync call in a thread, and give it up after `limit_s` seconds."""

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.flows.generators import read_to_end
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.wiring import compile_traced
@@ -32,25 +33,28 @@ def place_of_whole(flow: Flow[Any, Any]) -> str | None:
 
 class Stage:
     """A node of a composition, which a worker process runs like a flow. `path` is its id in the
-    graph, and `name` stands for it in errors.
+    graph, and `name` stands for it in errors. If it `is_read` by a later stage, a generator that it
+    returns runs to its end in the process.
     """
 
-    def __init__(self, flow: Flow[Any, Any], path: str, name: str) -> None:
+    def __init__(self, flow: Flow[Any, Any], path: str, name: str, is_read: bool = False) -> None:
         self.flow = flow
         self.path = path
+        self.is_read = is_read
         self.meta = replace(flow.meta, name=name)
         self.resources = summary_of(flow).resources
 
     def apply(self, value: Any) -> Any:
         """Run the node. Its errors get no note with their path, which is not complete yet."""
-        return (self.flow.compiled if active_probe.get() is None else self._traced)(value)
+        result = (self.flow.compiled if active_probe.get() is None else self._traced)(value)
+        return read_to_end(result) if self.is_read else result
 
     @cached_property
     def _traced(self) -> Callable[[Any], Any]:
         return compile_traced(self.flow, self.path)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Stage, (self.flow, self.path, self.meta.name)
+        return Stage, (self.flow, self.path, self.meta.name, self.is_read)
 
 
 class ProcessHop:

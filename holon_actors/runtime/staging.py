@@ -22,6 +22,7 @@ from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.piping import PipeBody, SegmentBody
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
+from holon_actors.flows.generators import closing_inputs, read_to_end
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.wiring import (
@@ -76,6 +77,7 @@ class Site:
     here: str
     home: str
     held: frozenset[Limit]  # whose permits the call has by then
+    is_read: bool = False  # a later stage gets its result
 
 
 @dataclass
@@ -136,7 +138,9 @@ class Compiler:
         return partial(self.hops.together, concurrent, most)
 
     def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
-        at = replace(site, path=child_path(site.path, part))
+        pipe = parent.body if isinstance(parent.body, PipeBody) else None
+        is_read = site.is_read or (pipe is not None and part.selector != pipe.last_selector)
+        at = replace(site, path=child_path(site.path, part), is_read=is_read)
         call = self._stage(part.flow, at, awaited=parent.is_async)
         return located(call, parent, part, is_async=parent.is_async)
 
@@ -144,20 +148,23 @@ class Compiler:
         """Return the callable of a pipe in which adjacent stages share a hop."""
         calls = []
         for part in pieces:
+            at = site if part is pieces[-1] else replace(site, is_read=True)
             if isinstance(part.flow.body, SegmentBody):  # it knows the paths of its stages
-                calls.append(self._stage(part.flow, site, awaited=pipe.is_async))
+                calls.append(self._stage(part.flow, at, awaited=pipe.is_async))
             else:
                 locate: Any = locate_async if pipe.is_async else locate_sync
                 prefix = f"{pipe.label}{part.selector}/"
-                calls.append(locate(self._part(pipe, part, site), prefix, part.flow))
+                calls.append(locate(self._part(pipe, part, at), prefix, part.flow))
+        assert isinstance(pipe.body, PipeBody)
+        stages = closing_inputs(pipe.body, calls)
 
         def run(value: Any) -> Any:
-            for call in calls:
+            for call in stages:
                 value = call(value)
             return value
 
         async def run_async(value: Any) -> Any:
-            for call in calls:
+            for call in stages:
                 value = await call(value)
             return value
 
@@ -181,7 +188,7 @@ class Compiler:
     def _in_process(self, flow: AnyFlow, site: Site) -> Hop:
         is_segment = isinstance(flow.body, SegmentBody)
         name = f"{site.path}[{_names(flow)}]" if is_segment else site.path
-        stage, limit = Stage(flow, site.path, name), pool_of(flow)
+        stage, limit = Stage(flow, site.path, name, site.is_read), pool_of(flow)
         self.stages.append((stage, limit))
         return partial(self.hops.in_process, stage, limit)
 
@@ -189,6 +196,9 @@ class Compiler:
         home = place or site.home
         target = self.place_of(flow, home, site.held)
         call = self.body(flow, replace(site, here=target, home=home))
+        has_settings = flow.settings.limit is not None or (place, site.here) == ("thread", "loop")
+        if site.is_read and has_settings and not flow.is_async:
+            call = _reading(call)  # or its reader would run it, without these settings
         if target == "thread" and site.here == "loop":
             hop = partial(self.hops.in_thread, call, is_async=flow.is_async)
             return self._from(hop, awaited=awaited)
@@ -221,6 +231,10 @@ class Compiler:
                     on_blocking(_names(flow), clock() - began)
 
         return run
+
+
+def _reading(call: Call) -> Call:
+    return lambda value: read_to_end(call(value))
 
 
 def pool_of(flow: AnyFlow) -> Limit | None:

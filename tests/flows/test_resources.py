@@ -198,6 +198,28 @@ def test_the_resources_of_a_generator_last_until_its_stream_ends(scope):
     assert log == ["open cursor", "close cursor"] * 2
 
 
+def test_a_stage_that_fails_closes_the_resource_of_the_generator_that_it_reads():
+    log = []
+    cursor = logged(log, "cursor", scope="call")
+
+    @flow
+    def rows(count, cursor=needs(cursor)):
+        yield from range(count)
+
+    with pytest.raises(ZeroDivisionError) as caught:
+        (rows | flows.map(lambda row: 1 / row))(5)
+    assert (log, caught.type) == (["open cursor", "close cursor"], ZeroDivisionError)
+
+
+def test_a_cache_keeps_the_results_of_an_override_apart():
+    model = logged([], "model")
+    cached = flow(lambda _, model=needs(model): model).memoize()
+    assert cached(1) == "model"
+    with model.override("fake"):
+        assert cached(1) == cached(2) == "fake"
+    assert cached(2) == "model"
+
+
 def test_an_override_replaces_a_resource_and_those_that_are_built_on_it():
     log = []
     url = logged(log, "url")

@@ -140,6 +140,21 @@ async def test_callers_that_wait_for_a_cached_result_leave_a_slot_to_the_call_th
     assert held.started == [0, 1]
 
 
+async def test_the_limit_of_a_generator_holds_while_it_makes_its_items(until):
+    held = Held(8, is_async=False)
+
+    @flow(max_concurrency=1)
+    def items(value):
+        yield held.flow(value)
+
+    async with Engine() as engine:
+        executions = [engine.submit(items | list, n) for n in range(3)]
+        await until(lambda: held.started and engine.stats().waiting_for_children == 2)
+        held.let_go()
+        assert await asyncio.gather(*executions) == [[0], [1], [2]]
+    assert held.peak == 1
+
+
 async def test_each_engine_has_the_whole_limit(until):
     held = Held(1)
     async with Engine() as one, Engine() as other:

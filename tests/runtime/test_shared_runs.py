@@ -93,6 +93,17 @@ async def test_a_memoized_run_outlasts_the_deadline_of_its_first_caller():
         assert await patient == "done"
 
 
+@virtual
+async def test_the_callers_of_two_engines_share_no_batch():
+    async def sizes(items):
+        return [len(items)] * len(items)
+
+    batched = flows.batch(sizes, 8, 1.0)
+    async with Engine() as one, Engine() as other:
+        calls = [engine.submit(batched, 0) for engine in (one, other, other)]
+        assert await asyncio.gather(*calls) == [1, 2, 2]
+
+
 def what_it_sees(items):
     try:
         caller = current_call().caller

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
 import os
 import threading
@@ -240,6 +241,23 @@ async def test_a_stage_that_blocks_the_event_loop_gets_one_warning(caplog):
     (warning,) = [text for text in warnings if "'parse'" in text or "'apart'" in text]
     assert 'isolation="thread"' in warning
     assert "stage 'parse'" in warning
+
+
+@pytest.mark.parametrize("isolation", APART)
+async def test_a_generator_in_the_middle_of_a_pipe_runs_where_its_isolation_says(isolation):
+    @flow(isolation=isolation)
+    def items(seen):
+        yield from visit()(seen)
+
+    assert await places(visit_async() | items | list) == ["loop", isolation]
+
+
+async def test_a_generator_that_shares_its_thread_with_its_reader_stays_lazy():
+    endless = flow(lambda _: (n for n in itertools.count()), isolation="thread")
+    async with Engine() as engine:
+        assert await engine.execute(endless | next, None) == 0
+        first = flow(next, isolation="thread")
+        assert await engine.execute(visit_async() | endless | first, []) == 0
 
 
 async def test_a_generator_with_thread_isolation_is_read_in_a_thread():

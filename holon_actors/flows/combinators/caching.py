@@ -23,6 +23,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
+from holon_actors.flows.resources import OVERRIDES
 from holon_actors.flows.running import current_caller
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.typed_values.setting_checks import (
@@ -95,8 +96,11 @@ class MemoizeBody(Body):
         return {"ttl": self.ttl_s, "max_size": self.size_max}
 
     def _key(self, value: Any, label: str) -> Hashable:
-        """Return the key of a result. Each authenticated caller has results of its own."""
-        return current_caller.get(), self._key_of_input(value, label)
+        """Return the key of a result. Each authenticated caller has results of its own, and so has
+        each override of a resource.
+        """
+        overrides = tuple(each.token for each in OVERRIDES) if OVERRIDES else ()
+        return current_caller.get(), overrides, self._key_of_input(value, label)
 
     def _key_of_input(self, value: Any, label: str) -> Hashable:
         if self.key is not None:
@@ -176,7 +180,7 @@ class MemoizeBody(Body):
             return result
 
         def forget(key: Hashable, slot: Slot[SharedRun]) -> None:
-            here = self._runs.current()
+            here = self._runs.of_engine()
             if here.get(key) is slot:
                 del here[key]
 
@@ -186,7 +190,7 @@ class MemoizeBody(Body):
                 known = self._cache.get(key, get_running_loop().time())
             if known is not MISSING:
                 return known
-            here = self._runs.current()
+            here = self._runs.of_engine()
             slot = here.get(key)
             if slot is not None and (id(self), key) in _computing.get():
                 return await call(value)  # its own result: recurse, as without a cache

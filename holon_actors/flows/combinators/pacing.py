@@ -120,7 +120,7 @@ class DebounceBody(PacedBody):
             return burst
 
         async def run(value: Any) -> Any:
-            bursts, caller = states.current(), current_caller.get()
+            bursts, caller = states.of_engine(), current_caller.get()
             burst = bursts.get(caller) or open_burst(bursts, caller)
             burst.value, burst.due = value, get_running_loop().time() + self.quiet_s
             ticket = object()
@@ -325,7 +325,7 @@ class BatchBody(PacedBody):
 
         async def run(value: Any) -> Any:
             item = check(single(value, label))
-            batches = states.current()
+            batches = states.of_engine()
             batch = batches.open
             if batch is None:
                 batch = open_batch(batches)

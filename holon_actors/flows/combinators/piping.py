@@ -14,6 +14,7 @@ from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build
+from holon_actors.flows.generators import closing_inputs
 from holon_actors.flows.wiring import extend_path
 
 A = TypeVar("A")
@@ -46,6 +47,11 @@ class PipeBody(Body):
         """The number of the first stage in paths."""
         return 0
 
+    @property
+    def last_selector(self) -> str:
+        """The selector of the last stage."""
+        return f"[{self.first + len(self.stages) - 1}]"
+
     def __post_init__(self) -> None:
         found = any(stage.is_async for stage in self.stages)
         self.__dict__["_is_async"] = found
@@ -67,8 +73,7 @@ class PipeBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label
-        calls = wiring.calls
-        stages = tuple(enumerate(calls))
+        stages = tuple(enumerate(closing_inputs(self, wiring.calls)))
 
         def run(value: Any) -> Any:
             at = 0
@@ -84,8 +89,7 @@ class PipeBody(Body):
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         label = wiring.label
-        calls = wiring.calls
-        stages = tuple(enumerate(calls))
+        stages = tuple(enumerate(closing_inputs(self, wiring.calls)))
 
         async def run(value: Any) -> Any:
             at = 0
