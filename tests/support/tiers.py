@@ -11,6 +11,7 @@ import re
 import socket
 import subprocess
 import sys
+import traceback
 from collections.abc import Callable, Generator
 from functools import cache, wraps
 from pathlib import Path
@@ -67,7 +68,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.service and config.option.tier != "services":
         raise pytest.UsageError("--service needs --tier services")
-    _watch(subprocess.Popen, "_execute_child", lambda *_: _PROCESS)
+    _watch(subprocess.Popen, "_execute_child", _of_process)
     _watch(socket.socket, "bind", _of_socket)
     _watch(zmq.Socket, "bind", lambda _, url: _PORT if str(url).startswith("tcp:") else None)
     os.register_at_fork(before=lambda: _used.add(_PROCESS))
@@ -151,6 +152,12 @@ def _watch(owner: type, method: str, use_of: Callable[..., str | None]) -> None:
         return real(*args, **kwargs)
 
     setattr(owner, method, watched)
+
+
+def _of_process(*_: object) -> str | None:
+    """A library that runs `ldconfig` as it is imported does so in whichever test comes first."""
+    files = (frame.f_code.co_filename for frame, _ in traceback.walk_stack(sys._getframe()))
+    return None if any(file.startswith("<frozen importlib") for file in files) else _PROCESS
 
 
 def _of_socket(one: socket.socket, address: object) -> str | None:
