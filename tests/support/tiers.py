@@ -155,9 +155,11 @@ def _watch(owner: type, method: str, use_of: Callable[..., str | None]) -> None:
 
 
 def _of_process(*_: object) -> str | None:
-    """A library that runs `ldconfig` as it is imported does so in whichever test comes first."""
-    files = (frame.f_code.co_filename for frame, _ in traceback.walk_stack(sys._getframe()))
-    return None if any(file.startswith("<frozen importlib") for file in files) else _PROCESS
+    """Imports and `platform` run programs such as `uname` once, in whichever test comes first."""
+    modules = {
+        frame.f_globals.get("__name__") for frame, _ in traceback.walk_stack(sys._getframe())
+    }
+    return _PROCESS if modules.isdisjoint(("importlib._bootstrap", "platform")) else None
 
 
 def _of_socket(one: socket.socket, address: object) -> str | None:
