@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import signal
 import ssl
@@ -160,6 +161,21 @@ async def test_a_drain_delay_ends_readiness_and_takes_calls(tmp_path: Path, prob
             pass
         async with HttpClient(said["http"]) as client:
             assert await client.call("/add", 1) == 2
+
+
+async def test_every_new_grpc_client_with_a_wrong_token_is_told_so(tmp_path: Path) -> None:
+    """The rejection may arrive before the client has sent its request for the schema."""
+    file = tmp_path / "sums.py"
+    file.write_text(FLOWS)
+
+    async def call() -> None:
+        async with GrpcClient(said["grpc"], metadata={"authorization": "Bearer two"}) as client:
+            with pytest.raises(GrpcCallError, match="bearer token"):
+                await client.call("add", 1)
+
+    async with serving(file, "--grpc=0", "--tokens=one") as (said, _):
+        for _ in range(25):
+            await asyncio.gather(*(call() for _ in range(8)))
 
 
 async def test_callers_need_one_of_the_tokens_over_both_protocols(tmp_path: Path) -> None:

@@ -133,6 +133,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 _PROCESS, _PORT = "starts a process", "binds a TCP port"
 
+# These run programs such as `uname` only in the first test that needs them, or only if installed.
+_ASKING_THE_MACHINE = ("importlib._bootstrap", "platform", "benchmarks.machine")
+
 # What bypasses the standard library and pyzmq. These modules are watched once they are loaded.
 _unwatched = {
     "holon_actors.actors.process.forkserver": ("ForkServer", "begin", _PROCESS),
@@ -155,11 +158,10 @@ def _watch(owner: type, method: str, use_of: Callable[..., str | None]) -> None:
 
 
 def _of_process(*_: object) -> str | None:
-    """Imports and `platform` run programs such as `uname` once, in whichever test comes first."""
     modules = {
         frame.f_globals.get("__name__") for frame, _ in traceback.walk_stack(sys._getframe())
     }
-    return _PROCESS if modules.isdisjoint(("importlib._bootstrap", "platform")) else None
+    return _PROCESS if modules.isdisjoint(_ASKING_THE_MACHINE) else None
 
 
 def _of_socket(one: socket.socket, address: object) -> str | None:

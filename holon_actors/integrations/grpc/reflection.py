@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 from google.protobuf import descriptor_database, descriptor_pb2, descriptor_pool
 from google.protobuf.message import DecodeError
-from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
+from grpc_reflection.v1alpha import reflection_pb2
 
 from holon_actors.flows import FlowInputError
 from holon_actors.integrations.grpc.errors import GrpcCallError
@@ -20,6 +20,7 @@ from holon_actors.serving import Code
 
 __all__ = ["Method", "Service"]
 
+_REFLECTION = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
 _OPTIONS = [("grpc.max_receive_message_length", -1)]  # a result has the size that it has
 
 
@@ -95,10 +96,16 @@ class Service:
 
     async def learn(self) -> None:
         """Ask the server for the description of the service."""
-        stub = reflection_pb2_grpc.ServerReflectionStub(self.channel)
+        # The method takes a stream. If the server rejects the call before the request is written to
+        # one, grpc.aio reports an internal error in place of the server's status.
+        ask = self.channel.unary_stream(
+            _REFLECTION,
+            reflection_pb2.ServerReflectionRequest.SerializeToString,
+            reflection_pb2.ServerReflectionResponse.FromString,
+        )
         asked = reflection_pb2.ServerReflectionRequest(file_containing_symbol=self.name)
         files = descriptor_database.DescriptorDatabase()
-        async for answer in stub.ServerReflectionInfo(iter([asked]), metadata=self.metadata):
+        async for answer in ask(asked, metadata=self.metadata):
             for each in answer.file_descriptor_response.file_descriptor_proto:
                 files.Add(descriptor_pb2.FileDescriptorProto.FromString(each))
         try:
