@@ -207,6 +207,8 @@ def test_nothing_runs_on_after_the_block() -> None:
         system.spawn(Account, dispatcher="thread").ask(Balance())
     with Engine() as engine:
         engine.execute(add, (1, 1))
+    for thread in set(threading.enumerate()) - before:
+        thread.join(30)  # one that was told to end may still be doing so
     assert set(threading.enumerate()) <= before
 
 

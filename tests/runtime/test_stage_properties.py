@@ -104,10 +104,9 @@ async def outcome_of(call):
         return error.args, failure_path(error)
 
 
-async def is_idle(engine, until):
-    await until(lambda: not engine.stats().leases)
-    await until(lambda: not engine._planner.gates._gates)
-    return not engine.stats().queued
+def is_idle(engine):
+    stats = engine.stats()
+    return not (stats.leases or stats.queued or engine._planner.gates._gates)
 
 
 CASES = [
@@ -130,7 +129,7 @@ async def test_the_result_the_error_and_its_path_are_those_of_a_direct_call(
             found = await asyncio.gather(*(outcome_of(submit) for _ in range(3)))
             assert found == [expected] * 3, (case, [n.id for n in composition.graph().nodes])
             failures += isinstance(expected, tuple)
-        assert await is_idle(engine, until)
+        await until(lambda: is_idle(engine))
     assert 0.1 < failures / count < 0.9
 
 
@@ -156,7 +155,7 @@ async def test_a_cancel_or_timeout_at_any_point_leaves_nothing_behind(
                 is_interrupted = isinstance(found, asyncio.CancelledError | ExecutionTimeout)
                 assert is_interrupted or isinstance(found, int | LookupError), found
                 interrupted += is_interrupted
-            assert await is_idle(engine, until)
+            await until(lambda: is_idle(engine))
     assert interrupted
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
     assert pids_in(journal, "open") == pids_in(journal, "close")

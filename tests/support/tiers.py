@@ -99,12 +99,20 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return True if max(map(TIERS.index, marks)) > TIERS.index(tier) else None
 
 
-@cache
 def _is_seeded(path: Path) -> bool:
     """Return whether a module imports `tests.support.soak`, directly or through other modules."""
+    found, new = set(), {path}
+    while new:
+        found |= new
+        new = {imported for file in new for imported in _imports_of(file)} - found
+    return TESTS / "support" / "soak.py" in found
+
+
+@cache
+def _imports_of(path: Path) -> list[Path]:
     names = _IMPORT.findall(path.read_text())
     files = [TESTS.joinpath(*name.split(".")).with_suffix(".py") for name in names]
-    return "support.soak" in names or any(file.exists() and _is_seeded(file) for file in files)
+    return [file for file in files if file.exists()]
 
 
 def _tier_of(item: pytest.Item) -> str:
