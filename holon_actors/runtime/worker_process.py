@@ -97,28 +97,32 @@ class WorkerProcess:
         self._end_watch = EndWatch(loop, self.pid, self._on_process_end)
 
     @classmethod
-    async def start(
+    def spawn(
         cls, loop: asyncio.AbstractEventLoop, on_exit: Callable[[int], None]
     ) -> WorkerProcess:
-        """Start a process and wait until it is ready. Raises `WorkerStartError`."""
+        """Start a process. Raises `WorkerStartError`."""
         if os.name != "posix":
             raise WorkerStartError("process isolation needs a POSIX system")
         try:
-            worker = cls(loop, on_exit)
+            return cls(loop, on_exit)
         except OSError as error:
             raise WorkerStartError(str(error)) from error
+
+    async def wait_ready(self) -> None:
+        """Wait until the new process takes requests, and kill it if the caller gives up. Raises
+        `WorkerStartError`.
+        """
         try:
             hello = pickle.dumps(import_path())
-            await asyncio.wait_for(worker._request(hello), _START_S)
+            await asyncio.wait_for(self._request(hello), _START_S)
         except WorkerDied as died:
             raise WorkerStartError(f"it exited during startup with {died}") from died
         except TimeoutError as error:
-            worker.kill()
+            self.kill()
             raise WorkerStartError(f"it was not ready after {_START_S:g} s") from error
         except asyncio.CancelledError:
-            worker.kill()
+            self.kill()
             raise
-        return worker
 
     async def call(self, request: WorkerRequest) -> WorkerReply:
         """Send a request and wait for the reply. Raises `WorkerDied`, also if the reply is

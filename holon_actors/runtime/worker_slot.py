@@ -80,6 +80,7 @@ class WorkerSlot:
         self._engine_state = engine_state
         self._loop = engine_state.workload.loop
         self._worker: WorkerProcess | None = None
+        self._newest: WorkerProcess | None = None  # also while it starts, and until it is reaped
         self._rss_at_start = 0
         self._resources = 0  # that the process has open
         self._loaded: set[Resource[Any]] = set()  # that a request to prepare has opened
@@ -213,9 +214,9 @@ class WorkerSlot:
 
     async def close(self) -> None:
         """End the worker process, if there is one."""
-        worker, self._worker = self._worker, None
-        if worker is not None:
-            await worker.close(self._engine_state.kill_grace_s)
+        self._worker = None
+        if self._newest is not None:
+            await self._newest.close(self._engine_state.kill_grace_s)
 
     async def shut_down(self) -> BaseException | None:
         """Close the resources of the process, and end it for good. Returns the error of a resource
@@ -237,11 +238,11 @@ class WorkerSlot:
 
     async def _ready_worker(self) -> WorkerProcess:
         worker = self._worker
-        if worker is not None:
-            if worker.is_ready:
-                return worker
-            await self.close()
-        worker = await WorkerProcess.start(self._loop, self._forget_pid)
+        if worker is not None and worker.is_ready:
+            return worker
+        await self.close()
+        worker = self._newest = WorkerProcess.spawn(self._loop, self._forget_pid)
+        await worker.wait_ready()
         self._worker, self._resources, self._loaded = worker, 0, set()
         self._engine_state.worker_pids[worker.pid] = None
         self._rss_at_start = _rss(worker.pid)

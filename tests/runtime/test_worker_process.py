@@ -42,7 +42,9 @@ def request(value: object = (1, 2), work: object = add) -> WorkerRequest:
 
 async def start(exits: list[int] | None = None) -> WorkerProcess:
     on_exit = exits.append if exits is not None else lambda _: None
-    return await WorkerProcess.start(asyncio.get_running_loop(), on_exit)
+    worker = WorkerProcess.spawn(asyncio.get_running_loop(), on_exit)
+    await worker.wait_ready()
+    return worker
 
 
 async def test_an_idle_worker_ends_by_itself_when_it_is_closed() -> None:

@@ -360,3 +360,14 @@ async def test_processes_that_a_flow_left_running_end_with_the_worker(
     async with engine(kill_grace=30) as one:
         child = psutil.Process(await one.execute(sample_flows.start_child))
     await until(lambda: not child.is_running() or child.status() == psutil.STATUS_ZOMBIE)
+
+
+async def test_a_process_that_is_still_starting_is_reaped_before_its_engine_has_ended() -> None:
+    before = set(psutil.Process().children())
+    async with Engine() as engine:
+        execution = engine.submit(flow(abs), -1, isolation="process")
+        while not (started := set(psutil.Process().children()) - before):
+            await asyncio.sleep(0)
+        execution.cancel()
+        await engine.shutdown(0.0)
+        assert not any(process.is_running() for process in started)  # a zombie would count

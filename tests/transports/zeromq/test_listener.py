@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import socket
 import time
 
 import pytest
@@ -14,6 +15,7 @@ from holon_transports.security import Curve
 from holon_transports.zeromq import ZmqSettings, ZmqTransport
 from holon_transports.zeromq._identity import new_identity
 
+from holon_actors import ActorSystem
 from tests.support.waiting import until
 from tests.transports.conformance import Node, send_all, send_until
 
@@ -228,3 +230,11 @@ async def test_room_is_found_even_when_the_descriptor_was_silenced_in_passing(ma
     server.transport._listeners[0]._socket.getsockopt(zmq.EVENTS)
     await server.wait_until(lambda: server.drained_channels == [back])
     await asyncio.to_thread(dealer.recv)
+
+
+@pytest.mark.system
+async def test_the_port_of_a_closed_transport_can_be_bound_at_once() -> None:
+    for _ in range(50):
+        async with ActorSystem("first", bind="tcp://127.0.0.1:0") as system:
+            port = int(system.endpoint.rpartition(":")[2])
+        socket.create_server(("127.0.0.1", port)).close()

@@ -3,11 +3,19 @@
 from __future__ import annotations
 
 import errno
+import socket as sockets
+import time
 from collections.abc import Collection
 
 import zmq
 
-from holon_transports.endpoints import Endpoint, IpcEndpoint, TcpEndpoint
+from holon_transports.endpoints import (
+    EVERYWHERE,
+    Endpoint,
+    IpcEndpoint,
+    TcpEndpoint,
+    parse_endpoint,
+)
 from holon_transports.errors import EndpointInUse, EndpointRefused, InvalidEndpoint
 from holon_transports.keys import KeyPair
 from holon_transports.socket_paths import absolute_endpoint
@@ -34,6 +42,7 @@ from holon_transports.zeromq._zap import ZAP_DOMAIN
 __all__ = ["Listener"]
 
 _PROBE_S = 0.02
+_RELEASE_S = 1.0  # the longest wait for the port of a closed socket; usually it takes 0.1 ms
 
 # The frame property that has the file descriptor of the connection, as a plain number.
 _SOURCE = int(zmq.SRCFD)
@@ -76,6 +85,9 @@ class Listener:
         for channel in list(self._channels.values()):
             channel.close()
         self._driver.close(self._settings.linger_s)
+        endpoint = parse_endpoint(self.endpoint)
+        if isinstance(endpoint, TcpEndpoint):
+            _wait_until_free(endpoint)
 
     def send(self, identity: bytes, frames: Frames) -> bool:
         """Send frames to a peer. Returns False if there is no room for them."""
@@ -262,6 +274,24 @@ def _socket(transport_context: TransportContext, keys: KeyPair | None) -> zmq.So
         socket.curve_publickey = keys.public
         socket.zap_enforce_domain = True  # without a `Gatekeeper` no peer is accepted
     return socket
+
+
+def _wait_until_free(endpoint: TcpEndpoint) -> None:
+    """Block until a port can be bound again. libzmq releases it in a thread of its own, some time
+    after the socket was closed.
+    """
+    ends = time.monotonic() + _RELEASE_S
+    family = sockets.AF_INET6 if ":" in endpoint.host else sockets.AF_INET
+    while time.monotonic() < ends:
+        try:
+            with sockets.socket(family) as probe:
+                probe.setsockopt(sockets.SOL_SOCKET, sockets.SO_REUSEADDR, 1)
+                probe.bind((endpoint.host.replace(EVERYWHERE, ""), endpoint.port))
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                time.sleep(0.0002)
+                continue
+        return
 
 
 def bind(socket: zmq.Socket[bytes], endpoint: Endpoint) -> str:
