@@ -138,6 +138,9 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         HolonError as HolonError,
         LockLost as LockLost,
         MissingExtra as MissingExtra,
+        Conflict as Conflict,
+        NotFound as NotFound,
+        PermissionDenied as PermissionDenied,
         Rejected as Rejected,
         Unauthenticated as Unauthenticated,
     )

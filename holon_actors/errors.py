@@ -13,9 +13,12 @@ from holon_actors.util.wire_names import wire_named
 # `RaftError` and `OutcomeUnknown` are public in `consensus`. They are here as `serving` needs them.
 __all__ = [
     "ConfigError",
+    "Conflict",
     "HolonError",
     "LockLost",
     "MissingExtra",
+    "NotFound",
+    "PermissionDenied",
     "Rejected",
     "ResultNotJson",
     "Unauthenticated",
@@ -83,14 +86,49 @@ class ResultNotJson(HolonError, TypeError):
 
 @wire_named("holon.Rejected")
 class Rejected(HolonError):
-    """Base class of the errors with which a flow rejects a call, for a reason that is meant for the
-    caller.
+    """A flow rejects a call, for a reason that is meant for the caller: HTTP 422, gRPC
+    `INVALID_ARGUMENT`. Also the base class of the other rejections.
+
+    The message reaches the caller. A rejection is retried only by a `retry_on` that names it.
     """
 
 
 @wire_named("holon.Unauthenticated")
 class Unauthenticated(Rejected):
-    """The call has no authenticated caller. `current_call().caller` raises it."""
+    """The call has no authenticated caller: HTTP 401, gRPC `UNAUTHENTICATED`.
+    `current_call().caller` raises it too.
+    """
+
+
+@wire_named("holon.PermissionDenied")
+class PermissionDenied(Rejected):
+    """The caller may not do this: HTTP 403, gRPC `PERMISSION_DENIED`."""
+
+
+@wire_named("holon.NotFound")
+class NotFound(Rejected):
+    """What the caller asks for does not exist: HTTP 404, gRPC `NOT_FOUND`."""
+
+
+@wire_named("holon.Conflict")
+class Conflict(Rejected):
+    """The call conflicts with the current state: HTTP 409, gRPC `FAILED_PRECONDITION`."""
+
+
+def rejection_class(error: BaseException | None) -> type[Rejected]:
+    """Return the nearest built-in class of a rejection, and `Rejected` for any other error."""
+    built_in = (Unauthenticated, PermissionDenied, NotFound, Conflict)
+    return next((cls for cls in type(error).__mro__ if cls in built_in), Rejected)
+
+
+def is_retried(
+    error: BaseException, retry_on: type[BaseException] | tuple[type[BaseException], ...]
+) -> bool:
+    """Return whether `retry_on` covers an error. `Exception` does not cover a rejection."""
+    if not isinstance(error, Rejected):
+        return isinstance(error, retry_on)
+    classes = retry_on if isinstance(retry_on, tuple) else (retry_on,)
+    return any(issubclass(cls, Rejected) and isinstance(error, cls) for cls in classes)
 
 
 @wire_named("holon.LockLost")

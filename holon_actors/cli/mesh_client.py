@@ -40,7 +40,7 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
     if answered.code == Code.CANCELLED.value:  # by the node, as it ended
         raise OutcomeUnknown(call.flow)
     error = rebuild(answered.error)
-    if answered.code == Code.FAILED.value:
+    if answered.code in (Code.FAILED.value, Code.REJECTED.value):
         raise FlowFailed(call.flow, error, endpoint) from error
     raise error
 

@@ -95,6 +95,7 @@ class RunBatch:
     plain: bool = False  # results without the classes of the flow
     code: Any = None  # a `FlowCode`, for a backend
     baggage: str = ""
+    caller: str | None = None
 
 
 @message(name="holon.work.CancelBatch")
@@ -167,6 +168,7 @@ class OpenJob:
     # A coordinator that is gone had the job: its tasks may have run.
     seen: bool = False
     baggage: str = ""
+    caller: str | None = None  # the identity; nodes trust their link peers
 
     def overdue(self) -> str:
         """Return the text for `JobTimeout`."""

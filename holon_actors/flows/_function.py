@@ -21,6 +21,7 @@ from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, read_parameters
 from holon_actors.flows.resources import Resource, check_sync_needs, needs_of
 from holon_actors.interprocess.module_places import portable
+from holon_actors.typed_values.field_defaults import field_defaults, with_field_defaults
 
 
 @dataclass(frozen=True, eq=False)
@@ -73,12 +74,21 @@ class FunctionBody(Body):
         return next((at for at, name in enumerate(positional) if name in self.needs), None)
 
     def callable_as(self, label: str) -> Callable[..., Any]:
-        """Return the function, as one that gets its resources by itself."""
-        if not self.needs:
-            return self.function
-        from holon_actors.flows._injection import injecting  # noqa: PLC0415  # few flows need it
+        """Return the function, as one that gets its resources, and the defaults in its `Field`s, by
+        itself.
+        """
+        call = self.function
+        if self.needs:
+            from holon_actors.flows._injection import injecting  # noqa: PLC0415  # few need it
 
-        return injecting(self, label)
+            call = injecting(self, label)
+        if self._field_defaults:
+            return with_field_defaults(call, self._field_defaults, self.parameters.positional)
+        return call
+
+    @cached_property
+    def _field_defaults(self) -> dict[str, Any]:
+        return {} if isinstance(self.function, type) else field_defaults(self.function)
 
     @property
     def wrapped_function(self) -> Callable[..., Any]:

@@ -18,7 +18,7 @@ from weakref import WeakKeyDictionary
 from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.context import Context, context_variable
 from holon_actors.flows.resource_set import current_resources
-from holon_actors.flows.running import current_caller, current_execution
+from holon_actors.flows.running import current_caller, current_execution, current_origin
 from holon_actors.trace_context import current_trace
 
 S = TypeVar("S")
@@ -126,7 +126,7 @@ def _is_plumbing(variable: ContextVar[Any]) -> bool:
     """Return True for Holon's own variables that say where a run takes place and is traced. The run
     takes them from its first caller.
     """
-    return variable.name.startswith("holon_") and variable is not current_caller
+    return variable.name.startswith("holon_") and variable not in (current_caller, current_origin)
 
 
 def _agreed_values(own: Context, others: list[Any]) -> Context:

@@ -8,13 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import fields, replace
 from inspect import cleandoc
-from typing import Any, Protocol, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Literal, Protocol, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.errors import NotAFlow
 from holon_actors.flows.flow import AsyncFunction, Flow, P, SyncFunction, build
 from holon_actors.flows.meta import FlowMeta, Isolation
+from holon_actors.flows.route import Route
 
 A = TypeVar("A")
 R = TypeVar("R")
@@ -38,6 +39,7 @@ class FlowOptions(TypedDict, total=False):
     max_concurrency: int | None
     idempotent: bool
     on_error: Callable[..., Any] | None
+    http: Route | str | Literal[False] | None
 
 
 class TakesOne(Protocol[P, A_contra, R_co]):
@@ -119,6 +121,8 @@ def flow(fn: Any = None, **options: Any) -> Any:
             flow automatically after its worker or node is lost. If unset, Holon may retry it.
         on_error: a flow or function that receives an error of the function and returns the result
             to use instead. It does not receive `FlowInputError`.
+        http: the route at which an HTTP server has the flow, such as "GET /documents/{id}", or a
+            `Route` with options. False keeps the flow off HTTP. A composition does not inherit it.
 
     Raises:
         ConfigError: an option is unknown, or its value is invalid.

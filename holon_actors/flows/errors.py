@@ -18,8 +18,11 @@ class FlowInputError(HolonError, TypeError, ValueError):
     """The input is not valid for the flow. Correct the input; a retry cannot help.
 
     Attributes: `flow` (its name), `parameter` (its name, or None if the input as a whole is wrong)
-    and `reason`.
+    and `reason`. If several parameters are invalid, `others` has the errors of the rest.
     """
+
+    by_validate = False  # raised by `flows.validate`, whose reason is meant for the caller
+    others: tuple[FlowInputError, ...] = ()  # of further parameters
 
     def __init__(self, flow: str, parameter: str | None, reason: str) -> None:
         self.flow = flow

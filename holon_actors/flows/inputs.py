@@ -5,7 +5,7 @@ The rule is the same for engines, the command line and the stages of a pipe. A f
 - one parameter receives the input unchanged;
 - several parameters receives a list or tuple as positional arguments, or a dict as keyword
   arguments; any other value becomes the first argument, if the other parameters have defaults;
-- no parameters ignores the input.
+- no parameters ignores the input, unless that is a dict that names one of its settings.
 
 A parameter that receives a resource is no input, and the rule does not see it.
 
@@ -22,13 +22,15 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
-from inspect import Signature, isfunction, ismethod, isroutine, signature
+from inspect import Signature, isfunction, ismethod, isroutine
 from typing import Any, Literal
 
 from holon_actors.flows.errors import FlowInputError
+from holon_actors.typed_values.field_defaults import with_real_defaults
 
 Shape = Literal["none", "one", "many"]
 
+MISSING = "missing from the input"
 _SPREAD = "a list is unpacked into the parameters; to pass one list, wrap it in another: [[...]]"
 
 
@@ -45,6 +47,12 @@ class CallArguments:
         inside = [repr(value) for value in self.args]
         inside += [f"{name}={value!r}" for name, value in self.kwargs.items()]
         return f"({', '.join(inside)})"
+
+
+class NamedInput(dict[str, Any]):
+    """An input that has the parameters by name, settings too, even if there is only one."""
+
+    __slots__ = ()
 
 
 def single(value: Any, flow: str) -> Any:
@@ -85,6 +93,11 @@ class Parameters:
         return (*self.positional, *wanted)
 
     @cached_property
+    def settings(self) -> frozenset[str]:
+        """The names of the keyword-only parameters with a default."""
+        return self.keyword_only - self.required
+
+    @cached_property
     def shape(self) -> Shape:
         """The number of inputs that the function takes: none, one or many."""
         if self.takes_rest:
@@ -115,7 +128,7 @@ AS_IT_IS = Parameters(("value",), frozenset({"value"}), frozenset({"value"}))
 def read_parameters(function: Callable[..., Any], resources: Collection[str] = ()) -> Parameters:
     """Return the parameters of `function`, or `AS_IT_IS` if it has no readable signature."""
     try:
-        found = parameters_of(without(signature(function), resources))
+        found = parameters_of(without(with_real_defaults(function), resources))
     except (TypeError, ValueError):
         return AS_IT_IS
     if resources:
@@ -129,7 +142,8 @@ def without(seen: Signature, names: Collection[str]) -> Signature:
     """Return a signature without the parameters that have these names."""
     if not names:
         return seen
-    return seen.replace(parameters=[p for p in seen.parameters.values() if p.name not in names])
+    kept = [p for p in seen.parameters.values() if p.name not in names]
+    return Signature(kept, return_annotation=seen.return_annotation, __validate_parameters__=False)
 
 
 def parameters_of(seen: Signature) -> Parameters:
@@ -159,6 +173,8 @@ def bind_input(name: str, parameters: Parameters, value: Any) -> CallArguments:
     """
     if type(value) is CallArguments:
         return value
+    if type(value) is NamedInput:
+        return _bind_keywords(name, parameters, value)
     match parameters.shape:
         case "none":
             return CallArguments((), {})
@@ -210,7 +226,9 @@ def _bind_keywords(name: str, parameters: Parameters, values: Mapping[Any, Any])
             raise FlowInputError(name, key, f"no such parameter; valid parameters: {wanted}")
     missing = _missing(parameters, values)
     if missing:
-        raise FlowInputError(name, missing[0], "missing from the input")
+        error, *others = (FlowInputError(name, each, MISSING) for each in missing)
+        error.others = tuple(others)
+        raise error
     return _place(name, parameters, values)
 
 

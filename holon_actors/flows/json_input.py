@@ -57,8 +57,12 @@ class InputTypes:
     Only if `exact` is true, the values for `fit` may have `JsonFloat` and marked texts in them.
     """
 
-    def __init__(self, flow: Flow[Any, Any]) -> None:
-        self._schema = _schema_of_input(flow)
+    def __init__(self, flow: Flow[Any, Any], *, by_name: bool = False) -> None:
+        body = entry_of(flow).body
+        if by_name and isinstance(body, FunctionBody):  # the values of a `NamedInput`
+            self._schema = _schema_of_parameters(body.parameters, hints_of(body.function))
+        else:
+            self._schema = _schema_of_input(flow)
         kinds = set(_kinds_in(self._schema))
         self.exact = not kinds.isdisjoint(_EXACT)
         self._matters = self.exact or not kinds.isdisjoint(RECORDS)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, get_args
 
 from holon_actors.errors import ConfigError
+from holon_actors.flows.route import Route
 from holon_actors.util.wire_names import wire_named
 
 Isolation = Literal["inline", "loop", "thread", "process", "auto"]
@@ -37,6 +38,8 @@ class FlowMeta:
     at_most_once: bool = False
     # How many calls of the flow may run at once on one engine. None for no limit.
     max_concurrency: int | None = None
+    # The flow's HTTP route. None for `POST /name`, and False to keep the flow off HTTP.
+    http: Route | str | Literal[False] | None = None
 
     def __post_init__(self) -> None:
         for fact, (fits, wanted) in _FACTS.items():
@@ -44,6 +47,8 @@ class FlowMeta:
             if not fits(value):
                 raise ConfigError(f"flow({fact}={value!r}): expected {wanted}")
         object.__setattr__(self, "tags", tuple(self.tags))
+        if isinstance(self.http, str):
+            Route(self.http)  # an invalid one fails here, where it is written
 
 
 def _are_strings(values: object) -> bool:
@@ -54,6 +59,10 @@ def _are_strings(values: object) -> bool:
 
 def _is_limit(value: object) -> bool:
     return value is None or (type(value) is int and value >= 1)
+
+
+def _is_route(value: object) -> bool:
+    return value is None or value is False or isinstance(value, str | Route)
 
 
 def _is_bool(value: object) -> bool:
@@ -71,4 +80,5 @@ _FACTS: dict[str, tuple[Callable[[Any], bool], str]] = {
     "idempotent": (_is_bool, "True or False"),
     "at_most_once": (_is_bool, "True or False"),
     "max_concurrency": (_is_limit, "an integer of at least 1"),
+    "http": (_is_route, 'a route such as "GET /documents/{id}", a Route, or False'),
 }

@@ -8,7 +8,8 @@ that pydantic cannot check, accepts any value; the others are checked.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from functools import partial
 from inspect import Parameter, signature
 from typing import TYPE_CHECKING, Any, get_args
 
@@ -16,7 +17,14 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, without
+from holon_actors.flows.inputs import (
+    MISSING,
+    CallArguments,
+    NamedInput,
+    Parameters,
+    bind_input,
+    without,
+)
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
 from holon_actors.typed_values.hints import hints_of
@@ -24,6 +32,7 @@ from holon_actors.typed_values.hints import hints_of
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
+UNSETTABLE = "a keyword-only parameter with a default is a setting, which this call cannot set"
 _NO_KEYWORDS: dict[str, Any] = {}
 
 
@@ -46,6 +55,10 @@ def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
             reason.
     """
     if type(value) is ExternalInput:
+        if type(value.value) is NamedInput:
+            if "_coerce_named" not in flow.__dict__:
+                flow.__dict__["_coerce_named"] = _coercer(flow, external=True, named=True)
+            return flow.__dict__["_coerce_named"](value.value)
         coerce = flow.__dict__.get("_coerce_external") or prepare_input(flow, external=True)
         return coerce(value.value)
     coerce = flow.__dict__.get("_coerce")
@@ -62,12 +75,12 @@ def prepare_input(flow: Flow[Any, Any], *, external: bool = False) -> Check:
     return coerce
 
 
-def _coercer(flow: Flow[Any, Any], external: bool) -> Check:
+def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check:
     entry = entry_of(flow)
     if isinstance(entry.body, MapBody | FilterBody):
         return _each(_coercer(entry.body.parts[0].flow, external))
     if isinstance(entry.body, ParallelBody):
-        return _agreed([_coercer(branch, external) for branch in entry.body.branches])
+        return _agreed([_coercer(branch, external, named) for branch in entry.body.branches])
     if not isinstance(entry.body, FunctionBody):
         return _as_it_is
     name, parameters = entry.label, entry.body.parameters
@@ -80,12 +93,21 @@ def _coercer(flow: Flow[Any, Any], external: bool) -> Check:
         and hint is not object
     }
     match parameters.shape:
-        case "one" if parameters.positional:
+        case "one" if parameters.positional and not named:
             return _one(name, parameters.positional[0], checks)
-        case "none":
-            return _as_it_is
+        case "none" if not named:
+            return _none(name, parameters) if parameters.settings else _as_it_is
         case _:
             return _many(name, parameters, checks)
+
+
+def _none(name: str, parameters: Parameters) -> Check:
+    def coerce(value: Any) -> Any:
+        if type(value) is dict and (named := sorted(parameters.settings & value.keys())):
+            raise FlowInputError(name, named[0], UNSETTABLE)
+        return value
+
+    return coerce
 
 
 def _as_it_is(value: Any) -> Any:
@@ -160,6 +182,7 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
         parameters.shape == "many" and parameters.inputs and not parameters.positional_only
     )
     by_name = parameters.names if takes_names else None
+    errors_in = partial(_errors_in, name, of_keyword)
 
     def coerce(value: Any) -> Any:
         if type(value) in (list, tuple) and least <= len(value) <= most:
@@ -167,7 +190,12 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
         elif type(value) is dict and by_name and parameters.required <= value.keys() <= by_name:
             args, kwargs = (), value
         else:
-            bound = bind_input(name, parameters, value)
+            try:
+                bound = bind_input(name, parameters, value)
+            except FlowInputError as error:
+                if error.reason == MISSING:
+                    error.others += errors_in(value.items())
+                raise
             args, kwargs = bound.args, bound.kwargs
         at: int | str = 0  # read by the handler
         fitting, named = [], {}
@@ -177,10 +205,27 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
             for at, item in kwargs.items():
                 named[at] = of_keyword.get(at, of_others)(item)
         except ValueError as error:
-            raise invalid_input(name, _parameter_at(parameters, at), error) from error
+            first = invalid_input(name, _parameter_at(parameters, at), error)
+            given = [*zip(parameters.positional, args, strict=False), *kwargs.items()]
+            first.others = errors_in(given[len(fitting) + len(named) + 1 :])
+            raise first from error
         return CallArguments(tuple(fitting), named)
 
     return coerce
+
+
+def _errors_in(
+    name: str, checks: Mapping[str, Check], values: Iterable[tuple[str, Any]]
+) -> tuple[FlowInputError, ...]:
+    """Return the errors of values by parameter, so that a caller can correct all at once."""
+    found = []
+    for parameter, value in values:
+        try:
+            checks.get(parameter, _as_it_is)(value)
+        except ValueError as error:
+            found.append(invalid_input(name, parameter, error))
+            found[-1].__cause__ = error
+    return tuple(found)
 
 
 def _check_of(checks: Mapping[str, Check], variadic: str | None) -> Check:
@@ -222,7 +267,7 @@ def input_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str,
         return {}
     hints = hints_of(body.function)
     if body.parameters.shape == "one":
-        return _schema_of(hints.get(body.parameters.inputs[0], Any))
+        return schema_of(hints.get(body.parameters.inputs[0], Any))
     return _object_schema(body, hints)
 
 
@@ -241,7 +286,7 @@ def _object_schema(body: FunctionBody, hints: Mapping[str, Any]) -> dict[str, An
     for parameter in seen:
         if parameter.kind in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD):
             continue
-        properties[parameter.name] = _schema_of(hints.get(parameter.name, Any))
+        properties[parameter.name] = schema_of(hints.get(parameter.name, Any))
     required = [p.name for p in seen if p.name in body.parameters.required]
     return {
         "type": "object",
@@ -251,50 +296,56 @@ def _object_schema(body: FunctionBody, hints: Mapping[str, Any]) -> dict[str, An
     }
 
 
-def output_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str, Any]:
-    """Return the JSON Schema of the result. Without `batch_items`, a `batch` returns anything."""
-    body = outcome_of(flow, batch_items=batch_items).body
+def output_schema(flow: Flow[Any, Any], *, numbered: bool = False) -> dict[str, Any]:
+    """Return the JSON Schema of the result. The one that gRPC has `numbered` is that of
+    `NumberedSchema`, and a `batch` returns anything in it.
+    """
+    body = outcome_of(flow, batch_items=not numbered).body
     if isinstance(body, FunctionBody):
-        return _schema_of(hints_of(body.function).get("return", Any), is_result=True)
+        return _result_schema(hints_of(body.function).get("return", Any), numbered)
     if isinstance(body, MapBody):
-        return {"type": "array", "items": output_schema(body.flow, batch_items=batch_items)}
+        return {"type": "array", "items": output_schema(body.flow, numbered=numbered)}
     if isinstance(body, ParallelBody):
-        return _branches_schema(body, batch_items)
+        return _branches_schema(body, numbered)
     return {}
 
 
 def item_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
-    """Return the JSON Schema of one item of a flow that is a generator."""
+    """Return the JSON Schema by which gRPC numbers an item of a flow that is a generator."""
     body = outcome_of(flow).body
     if not isinstance(body, FunctionBody):
         return {}
     items = get_args(hints_of(body.function).get("return"))  # of `Iterator[str]`, for example
-    return _schema_of(items[0], is_result=True) if items else {}
+    return _result_schema(items[0], numbered=True) if items else {}
 
 
-def _branches_schema(body: ParallelBody, batch_items: bool) -> dict[str, Any]:
-    each = [output_schema(branch, batch_items=batch_items) for branch in body.branches]
+def _branches_schema(body: ParallelBody, numbered: bool) -> dict[str, Any]:
+    each = [output_schema(branch, numbered=numbered) for branch in body.branches]
     if body.names is None:
         return {"type": "array", "prefixItems": each, "minItems": len(each), "maxItems": len(each)}
     properties = dict(zip(body.names, each, strict=True))
     return {"type": "object", "properties": properties, "required": list(body.names)}
 
 
-def _schema_of(hint: Any, *, is_result: bool = False) -> dict[str, Any]:
+def _result_schema(hint: Any, numbered: bool) -> dict[str, Any]:
+    if hint is Any:
+        return {}
+    from holon_actors.typed_values import result_schema  # noqa: PLC0415  # it imports pydantic
+
+    generator = result_schema.NumberedSchema if numbered else result_schema.ResultSchema
+    return schema_of(hint, schema_generator=generator)
+
+
+def schema_of(hint: Any, **options: Any) -> dict[str, Any]:
+    """Return the JSON Schema of a type, or that of any value if pydantic has none."""
     if hint is Any:
         return {}
     from pydantic.errors import PydanticUserError  # noqa: PLC0415
-
-    from holon_actors.typed_values.result_schema import ResultSchema  # noqa: PLC0415
 
     adapter = adapter_of(hint)
     if adapter is None:
         return {}
     try:
-        return (
-            adapter.json_schema(schema_generator=ResultSchema)
-            if is_result
-            else adapter.json_schema()
-        )
+        return adapter.json_schema(**options)
     except PydanticUserError:
         return {}

@@ -34,6 +34,14 @@ def outcome_of(flow: Flow[Any, Any], *, batch_items: bool = True) -> Flow[Any, A
     return (flow.body.one_call if batch_items else None) or flow
 
 
+def entry_chain(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
+    """Yield the flow, and each flow within it that is the first to receive the whole input."""
+    yield flow
+    while flow.body.entry is not None:
+        flow = flow.body.parts[flow.body.entry].flow
+        yield flow
+
+
 def outcome_chain(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
     """Yield the flow, and each flow within it whose result is the result of the whole."""
     yield flow

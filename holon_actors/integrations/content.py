@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import json
+import math
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
 import msgpack
 
+from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import mark_bytes, read_float
-from holon_actors.typed_values.served_values import served_json, with_bytes
+from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.served_values import with_bytes
 
-__all__ = ["BYTES", "JSON", "MSGPACK", "ContentError", "Format", "plain_json"]
+__all__ = ["BYTES", "JSON", "MSGPACK", "UNTYPED", "ContentError", "Format", "plain_json"]
 
 
 class ContentError(ValueError):
@@ -25,14 +29,16 @@ class Format:
 
     content_type: str
     read: Callable[[bytes, bool], Any]
-    write: Callable[[Any], bytes]
+    write: Callable[[ResultEncoder, Any], bytes]
 
 
 def _read_json(body: bytes, exact: bool) -> Any:
     try:
-        text = body.decode()
+        text = _text_of(body)
         value = (_EXACT if exact else _PLAIN).decode(text)
-        if b"\\u" in body:  # half a surrogate pair is no text, and nothing could store it
+        if _may_overflow(text):
+            _FINITE.decode(text)
+        if "\\u" in text:  # half a surrogate pair is no text, and nothing could store it
             json.dumps(value, ensure_ascii=False).encode()
             if exact and (marked := mark_bytes(text)) != text:
                 value = _EXACT.decode(marked)
@@ -43,8 +49,36 @@ def _read_json(body: bytes, exact: bool) -> Any:
         raise ContentError("the content contains an unpaired surrogate") from None
     except RecursionError:
         raise ContentError("the content is nested too deeply") from None
+    except ContentError:
+        raise
     except ValueError as error:
         raise ContentError(f"the content is not JSON: {error}") from None
+
+
+def _text_of(body: bytes) -> str:
+    """Return the text without the byte order mark that Windows tools write."""
+    if body[:1] < b"\xef":
+        return body.decode()
+    return body.decode("utf-16" if body.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8-sig")
+
+
+def _may_overflow(text: str) -> bool:
+    """Return False if no number in JSON text is too large for a float: such a number has an
+    exponent of three digits, or hundreds of digits. This is several times as fast as a pattern.
+    """
+    shape = text.encode("utf-8", "replace").translate(_SHAPES, b"+")
+    return b"0e000" in shape or _MANY_DIGITS in shape
+
+
+_SHAPES = bytes.maketrans(b"123456789E", b"000000000e")
+_MANY_DIGITS = b"0" * 200
+
+
+def _finite(text: str) -> float:
+    number = float(text)
+    if math.isinf(number):
+        raise ContentError(f"the number {text:.40} is too large")
+    return number
 
 
 def _refuse(name: str) -> NoReturn:
@@ -52,6 +86,7 @@ def _refuse(name: str) -> NoReturn:
 
 
 _PLAIN = json.JSONDecoder(parse_constant=_refuse)
+_FINITE = json.JSONDecoder(parse_float=_finite)
 _EXACT = json.JSONDecoder(parse_constant=_refuse, parse_float=read_float)
 
 
@@ -62,18 +97,20 @@ def _read_msgpack(body: bytes, exact: bool) -> Any:
         raise ContentError(f"the content is not msgpack: {error!r}") from None
 
 
-def _write_json(value: Any) -> bytes:
-    # Half a surrogate pair, as in names of files, becomes its escape in JSON.
-    return served_json(value).encode("utf-8", "backslashreplace")
+def _write_json(encoder: ResultEncoder, value: Any) -> bytes:
+    return encoder.json(value)
 
 
-def _write_msgpack(value: Any) -> bytes:
+def _write_msgpack(encoder: ResultEncoder, value: Any) -> bytes:
+    values = with_bytes(encoder.values(value))  # NaN is null, as in JSON
     # Integers of more than 64 bits become text.
-    packed: bytes = msgpack.packb(with_bytes(value), default=str, unicode_errors="replace")
+    packed: bytes = msgpack.packb(values, default=str, unicode_errors="replace")
     return packed
 
 
-def _write_bytes(value: Any) -> bytes:
+def _write_bytes(_: ResultEncoder, value: Any) -> bytes:
+    if isinstance(value, FileResponse):
+        return value.read()
     if isinstance(value, str):
         return value.encode("utf-8", "replace")
     if not isinstance(value, bytes | bytearray | memoryview):
@@ -82,10 +119,14 @@ def _write_bytes(value: Any) -> bytes:
 
 
 def plain_json(text: str) -> Any:
-    """Return the value of JSON text. Raises ValueError."""
-    return _PLAIN.decode(text)
+    """Return the value of JSON text. Raises ValueError, and `ContentError` for a number that is too
+    large.
+    """
+    value = _PLAIN.decode(text)
+    return _FINITE.decode(text) if _may_overflow(text) else value
 
 
 JSON = Format("application/json", _read_json, _write_json)
 MSGPACK = Format("application/msgpack", _read_msgpack, _write_msgpack)
 BYTES = Format("application/octet-stream", lambda body, _: body, _write_bytes)
+UNTYPED = ResultEncoder(Any)  # also for a result that was encoded before it was stored

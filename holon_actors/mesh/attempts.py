@@ -46,6 +46,7 @@ _OUTCOMES: dict[str, tuple[_Kind, Outcome]] = {
     Code.OUTCOME_UNKNOWN: ("answered", Outcome.ERRED),
     # These are answered at once, and say nothing of how fast the node is.
     Code.INVALID_INPUT: ("answered", Outcome.IGNORED),
+    Code.REJECTED: ("answered", Outcome.IGNORED),
     Code.KEY_IN_USE: ("answered", Outcome.IGNORED),
     Code.KEY_REUSED: ("answered", Outcome.IGNORED),
 }

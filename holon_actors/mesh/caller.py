@@ -26,6 +26,7 @@ from holon_actors.actors import (
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.errors import ConfigError
 from holon_actors.flows import current_context
+from holon_actors.flows.running import current_caller
 from holon_actors.mesh.attempts import End, may_retry, outcome_of
 from holon_actors.mesh.balancing import Outcome, Pick
 from holon_actors.mesh.errors import (
@@ -299,6 +300,7 @@ class Caller:
             retried_above=execution is not None and execution.retried_above,
             json=calling.json,
             baggage="" if trace is None else trace.baggage,
+            caller=current_caller.get(),
         )
 
     async def check_retry(self, calling: Calling, pick: Pick, end: End) -> None:

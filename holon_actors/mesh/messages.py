@@ -41,6 +41,7 @@ class CallFlow:
     retried_above: bool = False  # a flow calls that runs again if this fails: see `nesting`
     json: str = ""  # see `serving.Call`
     baggage: str = ""  # W3C `baggage`
+    caller: str | None = None  # the identity; a node trusts its link peers
 
 
 @dataclass(slots=True)

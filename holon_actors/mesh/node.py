@@ -16,6 +16,7 @@ from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context, current_context
+from holon_actors.flows.running import current_caller
 from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
@@ -278,11 +279,13 @@ class MeshNode(FlowHost):
         if self._router is None:
             return _not_found(call, f"{here.error}; the node knows no others")
         token = current_trace.set(call.trace)
+        identity = current_caller.set(call.caller)
         try:
             with Context(call.context).active():
                 there = await answer_of(pass_on(self._router._caller, call))
         finally:
             current_trace.reset(token)
+            current_caller.reset(identity)
         error = there.error
         if isinstance(error, ServiceNotFound) and error.service == call.flow:
             return _not_found(call, f"{here.error}; elsewhere, {error.reason}")

@@ -80,6 +80,7 @@ class NodeActor(Actor):
         self._server = server
         self._node = node
         self._calls: dict[_Key, asyncio.Future[Any]] = {}
+        self._keyed: set[asyncio.Future[Any]] = set()  # those with an idempotency key
         self._rooms: dict[_Key, asyncio.Semaphore] = {}
         self._callers: set[ActorRef[Any]] = set()  # watched, as their calls end with them
         self._latest: ActorRef[Any] | None = None  # of these, as a look-up costs more
@@ -131,9 +132,9 @@ class NodeActor(Actor):
             subscriber.tell(offers, self.ref)
 
     def _forsake(self, gone: ActorRef[Any]) -> None:
-        """Cancel the calls of a caller that is gone: nobody waits for them."""
+        """Cancel the calls of a caller that is gone, except those that it may retry by a key."""
         for (caller, _), task in list(self._calls.items()):
-            if caller == gone:
+            if caller == gone and task not in self._keyed:
                 task.cancel()
 
     def _begin(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
@@ -148,6 +149,9 @@ class NodeActor(Actor):
         key = self._key(message, sender)
         task = self.system.loop.create_task(self._run(message, sender, self.defer_reply()))
         self._keep(key, task)
+        if message.key is not None and not message.ahead:
+            self._keyed.add(task)
+            task.add_done_callback(self._keyed.discard)
         return None
 
     def _keep(self, key: _Key, task: asyncio.Task[None]) -> None:
@@ -262,6 +266,7 @@ def call_of(message: CallFlow) -> Call:
         context=message.context or {},
         retried_above=message.retried_above,
         json=message.json,
+        caller=message.caller,
     )
 
 

@@ -22,6 +22,7 @@ from holon_actors.serving import (
     ServedFlow,
     StreamNeeded,
 )
+from holon_actors.serving.rejections import is_rejection
 
 __all__ = ["answer_of", "described", "described_flow", "measured", "with_schemas"]
 
@@ -42,7 +43,7 @@ async def answer_of(calling: Awaitable[Any]) -> Answer:
         return Answer(Code.OK, await calling)
     except Exception as error:  # noqa: BLE001  # whatever the flow has raised
         code = next((code for kind, code in _CODES if isinstance(error, kind)), Code.FAILED)
-        return Answer(code, error=error)
+        return Answer(Code.REJECTED if is_rejection(error) else code, error=error)
 
 
 def measured(statistics: FlowStatistics) -> dict[str, Any]:

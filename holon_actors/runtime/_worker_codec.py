@@ -38,6 +38,7 @@ class WorkerRequest(NamedTuple):
     action: str = "run"  # or "prepare": only open the flow's resources; or "close": close all
     caller: str | None = None  # the identity
     overrides: tuple[tuple[Any, ...], ...] = ()  # of resources; see `_worker_resources`
+    origin: tuple[Any, ...] | None = None  # the fields of an `Origin`
 
 
 CLOSE = WorkerRequest(0, None, None, None, None, None, 1, False, None, None, action="close")

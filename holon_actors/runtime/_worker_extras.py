@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from holon_actors.flows.running import current_caller
+from holon_actors.flows.running import Origin, current_caller, current_origin
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime._worker_codec import WorkerRequest
 from holon_actors.runtime.nesting import inherited_deadline
@@ -30,6 +30,8 @@ def surrounded(
         if request.variables is not None:
             set_variables(request.variables)
         current_caller.set(request.caller)
+        if request.origin is not None:
+            current_origin.set(Origin(*request.origin))
         if request.context is not None:
             context = pickle.loads(request.context)  # noqa: S301  # see processes.py
             stack.enter_context(context.active())

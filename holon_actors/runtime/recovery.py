@@ -14,6 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal
 
+from holon_actors.errors import is_retried
 from holon_actors.flows import FlowInputError
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
@@ -83,7 +84,7 @@ class ErrorRecovery:
     - `jitter`: wait a random part of the delay (full jitter), so that executions that failed
       together do not retry together.
     - `retry_on`: an exception class, a tuple of classes, or a function of the error that returns
-      True for a retry.
+      True for a retry. Of the classes, only those of rejections cover a `Rejected`.
     - `budget`: the limit for the retries of the whole engine; None for no limit.
     - `max_crashes`: a flow is not retried once this many worker processes have died while running
       it.
@@ -136,7 +137,7 @@ class ErrorRecovery:
         if isinstance(error, WorkerCrashed) and crashes >= self.max_crashes:
             return False
         if isinstance(self.retry_on, type | tuple):
-            return isinstance(error, self.retry_on)
+            return is_retried(error, self.retry_on)
         try:
             return self.retry_on(error)
         except Exception as broken:  # noqa: BLE001  # an error of the user's function: no retry

@@ -1,7 +1,7 @@
 """Runs flows that are generators, and passes their items on as they come.
 
 The flow runs as any other: in a slot, by its isolation, within its time. Between it and its reader
-is a short queue. If that is full the flow waits, so a slow reader holds up the flow, and its slot.
+is a short queue. If that is full the flow waits, so a slow reader holds up the flow.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.shape import outcome_chain, outcome_of
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.outside_waits import OutsideWait
 from holon_actors.runtime.submission import make_execution
 
 if TYPE_CHECKING:
@@ -78,14 +80,15 @@ def submit_stream(
     put: Callable[[Any], Awaitable[None]],
     *,
     isolation: Isolation | None = None,
+    keeps_slot: bool = True,
     **options: Any,
 ) -> Execution[None]:
     """Queue a generator flow, and await `put(item)` for each of its items. Raises the errors of
-    `Engine.submit`.
+    `Engine.submit`. Unless it `keeps_slot`, the stream needs a slot only to start.
     """
     engine._check_open()
     placement = engine._isolations.placement_of(streamed, isolation, True)
-    outlet = _Outlet(put)
+    outlet = _Outlet(put, keeps_slot)
     pump = _pump(streamed, coerce_input(streamed, value), placement, engine, outlet)
     execution = make_execution(
         engine,
@@ -103,11 +106,18 @@ def submit_stream(
 class _Outlet:
     """Takes the items of a flow. No cancellation reaches a thread, so its wait is ended here."""
 
-    def __init__(self, put: Callable[[Any], Awaitable[None]]) -> None:
+    def __init__(self, put: Callable[[Any], Awaitable[None]], keeps_slot: bool) -> None:
         self.put = put
+        self._keeps_slot = keeps_slot
         self._loop = asyncio.get_running_loop()
         self._putting: asyncio.Task[Any] | None = None
         self._is_closed = False
+
+    def open(self) -> None:
+        """Note that the running flow has begun. Called on the loop or in the flow's thread."""
+        if not self._keeps_slot:
+            execution = current_execution.get()
+            self._loop.call_soon_threadsafe(_free_slot, execution, execution.lease)
 
     def put_from_thread(self, item: Any) -> None:
         """Block until the item is taken. Raises an error if the execution has ended."""
@@ -126,6 +136,12 @@ class _Outlet:
             self._putting.cancel()
 
 
+def _free_slot(execution: Execution[Any], lease: object) -> None:
+    """Let an attempt go on without a slot until it ends."""
+    if execution.lease is lease and not execution.done():
+        execution.host.wait_begins(execution, OutsideWait(None))
+
+
 def _pump(
     streamed: Flow[Any, Any], value: Any, placement: Placement, engine: Engine, outlet: _Outlet
 ) -> Flow[Any, None]:
@@ -141,7 +157,12 @@ def _pump(
             for item in items:
                 outlet.put_from_thread(item)
 
+    def in_its_thread() -> None:
+        outlet.open()
+        pass_on(placement.apply(value))
+
     async def on_the_loop() -> None:
+        outlet.open()
         if in_thread and placement.is_staged and not streamed.is_async:
             made = await hops.awaited(partial(hops.in_thread, placement.apply), value)
         else:
@@ -155,7 +176,7 @@ def _pump(
             await _pass_on_from_loop(name, made, outlet)
 
     if in_thread and not _is_async_generator(streamed):
-        return flow(lambda: pass_on(placement.apply(value)), name=name, isolation="thread")
+        return flow(in_its_thread, name=name, isolation="thread")
     return flow(on_the_loop, name=name, isolation="loop")
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import psutil
 
 from holon_actors.flows import ResourceError, current_context
-from holon_actors.flows.running import current_caller
+from holon_actors.flows.running import NO_ORIGIN, current_caller, current_origin
 from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
 from holon_actors.interprocess.module_places import with_places
@@ -189,6 +189,7 @@ class WorkerSlot:
             action=action,
             caller=execution.context.get(current_caller),
             overrides=packed_overrides(),
+            origin=_pack_origin(execution),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:
@@ -359,6 +360,11 @@ def _pack_context(execution: Call) -> bytes | None:
     except Exception as error:  # as above
         flow, reason = execution.flow.meta.name, f"{type(error).__name__}: {error}"
         raise UnpicklableInput(flow, "its context", reason) from error
+
+
+def _pack_origin(execution: Call) -> tuple[Any, ...] | None:
+    origin = execution.context.get(current_origin, NO_ORIGIN)
+    return None if origin is NO_ORIGIN else tuple(origin)
 
 
 def _result(flow: str, reply: WorkerReply) -> Outcome:

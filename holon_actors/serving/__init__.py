@@ -1,9 +1,11 @@
 """Serves flows by name: the core that HTTP, gRPC, the mesh, workers and consumers share."""
 
+from holon_actors.serving.authentication import Credentials
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import Batch, Part
 from holon_actors.serving.errors import (
+    AuthenticationFailed,
     FlowNotServed,
     KeyInUse,
     KeyReused,
@@ -13,6 +15,7 @@ from holon_actors.serving.errors import (
     ServingError,
     StoreUnavailable,
     StreamNeeded,
+    TooManyStreams,
 )
 from holon_actors.serving.idempotency import IdempotencyStore, MemoryStore, Record
 from holon_actors.serving.server import FlowServer
@@ -20,10 +23,12 @@ from holon_actors.serving.statistics import FlowStatistics
 
 __all__ = [
     "Answer",
+    "AuthenticationFailed",
     "Batch",
     "Call",
     "Catalog",
     "Code",
+    "Credentials",
     "FlowNotServed",
     "FlowServer",
     "FlowStatistics",
@@ -40,4 +45,5 @@ __all__ = [
     "ServingError",
     "StoreUnavailable",
     "StreamNeeded",
+    "TooManyStreams",
 ]

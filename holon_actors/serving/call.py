@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holon_actors.flows.running import NO_ORIGIN, Origin
 from holon_actors.runtime import PriorityLevel
 from holon_actors.trace_context import TraceContext
 from holon_actors.util.wire_names import wire_named
@@ -25,7 +26,7 @@ class Call:
     # The JSON text of the input, of a caller who does not know the flow's types, if `input` lacks
     # digits or bytes of it: see `typed_values.json_values`.
     json: str = ""
-    timeout: float | None = None  # the seconds that the caller still waits; None: no limit told
+    timeout: float | None = None  # the seconds that the caller still waits; None: not told
     idempotency_key: str | None = None
     trace: TraceContext | None = None
     each: bool = False  # `input` is a `Batch`: the flow runs on each of its inputs
@@ -37,6 +38,10 @@ class Call:
     baggage: str = ""  # W3C `baggage`, for the trace that begins here if the call has none
     on_span: Callable[[TraceContext], None] | None = None  # told the call's span, if it is recorded
     stores_failure: bool = True  # False: a failure of the flow frees the key for the next attempt
+    caller: str | None = None  # the authenticated identity
+    origin: Origin = NO_ORIGIN
+    key_input: Any = None  # stands for `input` under an idempotency key, if that has files in it
+    span: TraceContext | None = None  # set by the server, once the flow is about to run
 
 
 @wire_named("holon_actors.serving.call.Code")
@@ -54,6 +59,7 @@ class Code(enum.StrEnum):
     OUTCOME_UNKNOWN = "outcome-unknown"  # the flow may have run, and must not run again
     KEY_IN_USE = "key-in-use"  # the same call is under way
     KEY_REUSED = "key-reused"  # the key belongs to another call
+    REJECTED = "rejected"  # the flow has begun, and raised an error that is meant for the caller
 
     @property
     def has_not_begun(self) -> bool:

@@ -15,6 +15,7 @@ from typing import Any
 from holon_actors.flows import Flow, coerce_input, flow
 from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
+from holon_actors.flows.running import Origin, current_origin
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.runtime.isolation import Placement
 from holon_actors.serving.sent_error import SentError
@@ -35,10 +36,11 @@ class Batch:
     seconds: float = 0.25  # after that the results so far are returned
     stopped: bool = False
     raises: bool = False  # an error fails the execution, so that the engine can retry it
+    origins: Sequence[Origin] | None = None  # one for each input, if they are consumed records
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Another process has a clock of its own, and cannot be told to stop: it is ended.
-        return Batch, (self.inputs, time.monotonic, self.seconds, False, self.raises)
+        return Batch, (self.inputs, time.monotonic, self.seconds, False, self.raises, self.origins)
 
 
 @wire_named("holon_actors.serving.each.Part")
@@ -74,7 +76,10 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
         call = apply or served.apply
         results: list[Any] = []
         ends = batch.clock() + batch.seconds
+        origins = batch.origins
         for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
+            if origins is not None:
+                current_origin.set(origins[len(results)])
             try:
                 results.append(call(coerce_input(served, value)))
             except Exception as error:  # the flow's own

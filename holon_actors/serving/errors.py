@@ -9,6 +9,7 @@ from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
+    "AuthenticationFailed",
     "FlowNotServed",
     "KeyInUse",
     "KeyReused",
@@ -18,6 +19,7 @@ __all__ = [
     "ServingError",
     "StoreUnavailable",
     "StreamNeeded",
+    "TooManyStreams",
 ]
 
 
@@ -84,6 +86,25 @@ class ServerDraining(ServingError, RuntimeError):
 
     def __init__(self, retry_after: float) -> None:
         super().__init__("the server is shutting down and has not started the call")
+        self.retry_after = retry_after
+
+
+@wire_named("holon.AuthenticationFailed")
+class AuthenticationFailed(ServingError, RuntimeError):
+    """The server's `authenticate` function raised an unexpected error or timed out. The call has
+    not started. `__cause__` is that error.
+    """
+
+    def __init__(self) -> None:
+        super().__init__("the server could not check the credentials; the call has not started")
+
+
+@wire_named("holon.TooManyStreams")
+class TooManyStreams(ServingError, RuntimeError):
+    """The server has as many open streams as it allows. The call has not started: retry later."""
+
+    def __init__(self, limit: int, retry_after: float) -> None:
+        super().__init__(f"the server has reached its limit of {limit} open streams")
         self.retry_after = retry_after
 
 

@@ -17,7 +17,7 @@ from holon_actors.runtime import Engine
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.idempotency import IdempotencyStore, MemoryStore
 from holon_actors.serving.metrics import metrics_text
-from holon_actors.serving.server import TIMEOUT_S, FlowServer
+from holon_actors.serving.server import STREAMS_MAX, TIMEOUT_S, FlowServer
 from holon_actors.serving.signals import wait_for_signal
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding
@@ -59,6 +59,7 @@ def flow_server(
     encoding: Encoding | None = None,
     timeout: float = TIMEOUT_S,
     external: bool = False,
+    max_streams: int = STREAMS_MAX,
 ) -> FlowServer:
     """Return a `FlowServer` on the clock of `loop`. Without a `store` it keeps idempotency keys in
     memory, unless `keeps_keys` is false.
@@ -72,6 +73,7 @@ def flow_server(
         encoding=encoding,
         timeout=timeout,
         external=external,
+        max_streams=max_streams,
     )
 
 

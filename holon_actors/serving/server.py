@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextvars import Context as VariableContext
 from functools import partial
 from math import inf
 from typing import Any
 
 from holon_actors.flows import Context, Flow, FlowInputError
 from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.running import current_caller, current_origin
 from holon_actors.flows.schema import ExternalInput, prepare_input
 from holon_actors.flows.shape import entry_of
 from holon_actors.runtime import (
@@ -33,9 +35,10 @@ from holon_actors.runtime.submission import submit_now
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import each
-from holon_actors.serving.errors import FlowNotServed, ServerDraining, StreamNeeded
+from holon_actors.serving.errors import FlowNotServed, ServerDraining, StreamNeeded, TooManyStreams
 from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.metrics import read_flows
+from holon_actors.serving.rejections import is_rejection, rejection_code
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
 from holon_actors.telemetry.metric_values import Readings
@@ -50,6 +53,7 @@ Put = Callable[[Any], Awaitable[None]]
 
 TIMEOUT_S = 30.0  # of a call that tells none
 DRAIN_RETRY_S = 1.0
+STREAMS_MAX = 1_000  # that are open; each sync one has a thread
 _EACH_MAX = 1_000  # flows may be registered and removed without end
 
 WINDOW_S = 10.0
@@ -74,6 +78,7 @@ class FlowServer:
         encoding: Encoding | None = None,
         timeout: float = TIMEOUT_S,
         external: bool = False,
+        max_streams: int = STREAMS_MAX,
     ) -> None:
         self.catalog = catalog
         self.engine = engine
@@ -88,6 +93,9 @@ class FlowServer:
         self._draining = False
         self._cancelling = False  # the drain has taken too long
         self._running: dict[Execution[Any], None] = {}  # in order, as simulations need
+        self._streams: dict[Execution[Any], None] = {}
+        self._streams_max = max_streams
+        self._detached: dict[asyncio.Task[Answer], None] = {}
         self._in_flight = 0
         self._idle = asyncio.Event()  # set when the last call ends during a drain
         engine._servers.add(self)
@@ -130,6 +138,15 @@ class FlowServer:
         finally:
             self._leave(counting, code)
         return answer
+
+    def detach(self, call: Call) -> asyncio.Task[Answer]:
+        """Answer a call in a task of the server, which goes on if the caller leaves. Under an
+        idempotency key, the caller's retry then gets the result.
+        """
+        task = asyncio.get_running_loop().create_task(self.answer(call))
+        self._detached[task] = None
+        task.add_done_callback(self._detached.pop)
+        return task
 
     def begin(self, call: Call, answered: Callable[[Answer], None]) -> Execution[Any] | None:
         """Like `answer`, but without a task, for a call with no idempotency key and no `convert`.
@@ -205,7 +222,10 @@ class FlowServer:
         answer = _outcome(execution, served.flow)
         if call.convert is None or answer.code is not Code.OK:
             return answer
-        return Answer(Code.OK, call.convert(answer.value))
+        try:
+            return Answer(Code.OK, call.convert(answer.value))
+        except Exception as error:  # noqa: BLE001  # whatever a serializer of the user's raises
+            return Answer(Code.FAILED, error=error)
 
     def _begun(self, call: Call, served: ServedFlow, put: Put | None) -> Execution[Any] | Answer:
         """Ask the engine for admission. The flow gets the trace and the context of the call."""
@@ -216,8 +236,10 @@ class FlowServer:
             timeout_s = self._timeout_s
         above = call.trace
         tracer = tracer_of(self.engine)
-        trace = self._span_of(call, tracer)
+        trace = call.span = self._span_of(call, tracer)
         token = current_trace.set(trace)
+        # Also without an identity: that of the code which has started the server must not count.
+        identity, origin = current_caller.set(call.caller), current_origin.set(call.origin)
         mark = retried_elsewhere.set(True) if call.retried_above else None
         try:
             if call.context:
@@ -227,14 +249,16 @@ class FlowServer:
                 execution = self._submitted(call, served, put, timeout_s)
         except (FlowInputError, WrongIsolation) as error:
             return Answer(Code.INVALID_INPUT, error=error)
-        except EngineOverloaded as error:
+        except (EngineOverloaded, TooManyStreams) as error:
             return Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
         except EngineClosed as error:
             return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
         except Exception as error:  # noqa: BLE001  # whatever a validator of the user's raises
-            return Answer(Code.FAILED, error=error)
+            return Answer(Code.REJECTED if is_rejection(error) else Code.FAILED, error=error)
         finally:
             current_trace.reset(token)
+            current_caller.reset(identity)
+            current_origin.reset(origin)
             if mark is not None:
                 retried_elsewhere.reset(mark)
         if tracer is not None and trace.sampled:
@@ -264,11 +288,23 @@ class FlowServer:
             data = InputTypes(served.flow).fit(exact_value(call.json)).value
         if self._external and not call.each:
             data = ExternalInput(data)
+        timeout = None if timeout_s == inf else timeout_s
         if put is not None:
-            return submit_stream(self.engine, flow, data, put, timeout=timeout_s)
+            return self._stream_submitted(flow, data, put, timeout)
         return submit_now(
-            self.engine, flow, data, timeout=timeout_s, priority=call.priority, placement=placement
+            self.engine, flow, data, timeout=timeout, priority=call.priority, placement=placement
         )
+
+    def _stream_submitted(
+        self, flow: Flow[Any, Any], data: Any, put: Put, timeout: float | None
+    ) -> Execution[Any]:
+        """Begin a stream. It may stay open for hours, so streams have a limit apart from slots."""
+        if len(self._streams) >= self._streams_max:
+            raise TooManyStreams(self._streams_max, DRAIN_RETRY_S)
+        execution = submit_stream(self.engine, flow, data, put, timeout=timeout, keeps_slot=False)
+        self._streams[execution] = None
+        execution.add_done_callback(self._streams.pop, context=VariableContext())
+        return execution
 
     def _each_of(self, served: Flow[Any, Any]) -> tuple[Flow[Any, Any], Placement]:
         """Return the flow that runs `served` on a batch of inputs, and how the engine runs it."""
@@ -330,6 +366,8 @@ def _outcome(execution: Execution[Any], served: Flow[Any, Any]) -> Answer:
         # A flow may raise the same of its own.
         own = execution.status not in ("timed-out", "abandoned")
         return Answer(Code.FAILED if own else Code.TIMED_OUT, error=error)
+    if is_rejection(error):
+        return Answer(rejection_code(error, served), error=error)
     if isinstance(error, FlowInputError):
         # Raised as the flow began. Of a later stage, it is the flow that is wrong.
         wrong = error.flow in (served.meta.name, entry_of(served).meta.name)

@@ -7,6 +7,7 @@ import hashlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from operator import is_
 from typing import Any, Protocol
 
 from holon_transports import codec
@@ -17,6 +18,7 @@ from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, StoreUnavailable
 from holon_actors.serving.idempotency import IdempotencyStore, Record
+from holon_actors.serving.rejections import is_rejection
 
 __all__ = ["Encoding", "StoredAnswers"]
 
@@ -26,6 +28,8 @@ ASK_AGAIN_S = 0.5
 STORE_RETRY_S = 1.0
 STORE_WAIT_S = 30.0  # for one step of the store
 LAST_WAIT_S = 1.0  # the same, once a drain has taken too long
+_SEPARATOR = "\x1f"
+_ORDER_FORMAT = b"1"
 
 _logger = logging.getLogger("holon_actors")
 
@@ -80,21 +84,30 @@ class StoredAnswers:
     ) -> Answer:
         """Run the call, unless its key is known."""
         try:
-            fingerprint = self._fingerprint(call, served)
+            fingerprint, sorted_print = self._fingerprints(call, served)
         except Exception as error:  # noqa: BLE001  # whatever an encoding raises
             reason = f"it cannot be used with an idempotency key: {error}"
             return Answer(Code.INVALID_INPUT, error=FlowInputError(served.name, None, reason))
+        given, key = key, key_of_caller(key, call.caller)
         try:
             record = await self._take(key, fingerprint, served, call.timeout)
+            if record is not None and record.fingerprint != fingerprint:
+                if not await self._is_reordered(key, record.fingerprint, sorted_print):
+                    return Answer(Code.KEY_REUSED, error=KeyReused(given))
+                if record.state == "lost":  # the first call's fingerprint may take it over
+                    fingerprint = record.fingerprint
+                    record = await self._take(key, fingerprint, served, call.timeout)
         except Exception as error:  # noqa: BLE001  # whatever a store raises
             _logger.warning("an idempotency key could not be looked up: %r", error)
             away = StoreUnavailable(STORE_RETRY_S)
             return Answer(Code.OVERLOADED, error=away, retry_after=STORE_RETRY_S)
         if record is not None:
-            return self._answer_of(key, record, fingerprint, served)
+            return self._answer_of(given, record, served)
         answer = Answer(Code.CANCELLED)  # if it stays so, nobody will know what became of the call
         try:
             async with self._held(key):
+                if sorted_print != fingerprint:
+                    await self._note_order(key, fingerprint, sorted_print)
                 answer = await run()
         except (Exception, asyncio.CancelledError):
             await self._stored(key, answer)
@@ -103,6 +116,30 @@ class StoredAnswers:
             await self._write(key, frees=True)
             return answer
         return await self._stored(key, answer)
+
+    # The fingerprint of a record depends on the order of an object's members, and servers of
+    # earlier versions compare it. So the one for sorted members is in a second record.
+
+    async def _note_order(self, key: str, fingerprint: str, sorted_print: str) -> None:
+        second = _second_key(key, fingerprint)
+        try:
+            async with self._in_time():
+                if await self._store.begin(second, sorted_print, HOLD_S, again=True) is None:
+                    await self._store.finish(second, _ORDER_FORMAT, self._keep_s)
+        except Exception as error:  # noqa: BLE001  # the call goes on, and the store may be back
+            _logger.warning("an idempotency key holds only for the same order of fields: %r", error)
+
+    async def _is_reordered(self, key: str, stored: str, sorted_print: str) -> bool:
+        """Return whether the first call had the same input, with members in another order."""
+        if stored == sorted_print:
+            return True
+        second = _second_key(key, stored)
+        async with self._in_time():
+            # A store cannot be read without a claim. This one is no call's fingerprint.
+            record = await self._store.begin(second, "-", HOLD_S, again=False)
+            if record is None:
+                await self._store.forget(second)
+        return record is not None and record.fingerprint == sorted_print
 
     async def _take(
         self, key: str, fingerprint: str, served: ServedFlow, timeout_s: float | None
@@ -153,7 +190,7 @@ class StoredAnswers:
     async def _stored(self, key: str, answer: Answer) -> Answer:
         """Store what became of a call, and return its answer."""
         data = b""
-        if answer.code in (Code.OK, Code.FAILED):
+        if answer.code in (Code.OK, Code.FAILED, Code.REJECTED):
             try:
                 data = self._encoded(answer)
             except Exception as error:  # noqa: BLE001  # whatever an encoding raises
@@ -181,13 +218,20 @@ class StoredAnswers:
         except Exception as error:  # noqa: BLE001  # the flow has run: its caller gets the answer
             _logger.warning("the response for an idempotency key could not be stored: %r", error)
 
-    def _fingerprint(self, call: Call, served: ServedFlow) -> str:
-        data = self._encoding.dumps([served.name, served.version, call.json or call.input])
-        return hashlib.blake2b(data, digest_size=16).hexdigest()
+    def _fingerprints(self, call: Call, served: ServedFlow) -> tuple[str, str]:
+        """Return the digest of a call, and the one that it has with the members of objects
+        sorted.
+        """
 
-    def _answer_of(self, key: str, record: Record, fingerprint: str, served: ServedFlow) -> Answer:
-        if record.fingerprint != fingerprint:
-            return Answer(Code.KEY_REUSED, error=KeyReused(key))
+        def digest(value: Any) -> str:
+            data = self._encoding.dumps([served.name, served.version, value])
+            return hashlib.blake2b(data, digest_size=16).hexdigest()
+
+        value = call.json or (call.input if call.key_input is None else call.key_input)
+        fingerprint, in_order = digest(value), _sorted(value)
+        return fingerprint, fingerprint if in_order is value else digest(in_order)
+
+    def _answer_of(self, key: str, record: Record, served: ServedFlow) -> Answer:
         if record.state == "running":
             return Answer(Code.KEY_IN_USE, error=KeyInUse(key), retry_after=ASK_AGAIN_S)
         if record.state == "lost":
@@ -197,10 +241,36 @@ class StoredAnswers:
     def _encoded(self, answer: Answer) -> bytes:
         if answer.error is None:
             return self._encoding.dumps([answer.code.value, answer.value])
-        return self._encoding.dumps([answer.code.value, describe(answer.error)])
+        # Also a rejection: servers of earlier versions do not know its code.
+        return self._encoding.dumps([Code.FAILED.value, describe(answer.error)])
 
     def _decoded(self, data: bytes) -> Answer:
         code, value = self._encoding.loads(data)
         if code == Code.OK:
             return Answer(Code.OK, value)
-        return Answer(Code(code), error=rebuild(value))
+        error = rebuild(value)
+        return Answer(Code.REJECTED if is_rejection(error) else Code(code), error=error)
+
+
+def key_of_caller(key: str, caller: str | None) -> str:
+    """Return the key in the store. No HTTP or gRPC client can send the separator in a key."""
+    if caller is None:
+        return key
+    owner = hashlib.blake2b(caller.encode("utf-8", "surrogatepass"), digest_size=16)
+    return f"caller/1{_SEPARATOR}{owner.hexdigest()}{_SEPARATOR}{key}"
+
+
+def _second_key(key: str, fingerprint: str) -> str:
+    return f"order/1{_SEPARATOR}{fingerprint}{_SEPARATOR}{key}"
+
+
+def _sorted(value: Any) -> Any:
+    """Return a value with the members of its objects sorted: itself if they are."""
+    if type(value) is list:
+        items = [_sorted(each) for each in value]
+        return value if all(map(is_, items, value)) else items
+    if isinstance(value, dict) and all(type(key) is str for key in value):
+        members = {key: _sorted(value[key]) for key in sorted(value)}
+        is_same = [*members] == [*value] and all(map(is_, members.values(), value.values()))
+        return value if is_same else members
+    return value

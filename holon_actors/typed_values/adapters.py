@@ -6,10 +6,13 @@ cannot check has no adapter.
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Callable
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.typed_values.arrays import with_arrays
 from holon_actors.typed_values.compact_dates import with_compact_dates
 from holon_actors.typed_values.typed_dicts import make_checkable
 from holon_actors.typed_values.undeclared_keys import with_undeclared_keys
@@ -29,12 +32,45 @@ def check_of(hint: Any, *, keep_undeclared: bool = False) -> Check:
     adapter = adapter_of(hint, any_class=True)
     if adapter is None:
         return lambda value: value
-    schema = with_compact_dates(adapter.core_schema)
+    schema = with_arrays(with_compact_dates(adapter.core_schema), hint)
     if keep_undeclared:
         schema = with_undeclared_keys(schema)
     # That of the adapter itself only adds a call to this one.
     own = adapter.validator.validate_python
-    return own if schema is adapter.core_schema else _validator(schema)
+    check = own if schema is adapter.core_schema else _validator(schema)
+    return _or_as_json(check, adapter) if _is_strict(adapter.core_schema) else check
+
+
+def _is_strict(schema: Any) -> bool:
+    if isinstance(schema, list | tuple):
+        return any(map(_is_strict, schema))
+    if not isinstance(schema, dict):
+        return False
+    parts = (part for key, part in schema.items() if key not in ("strict_schema", "metadata"))
+    return schema.get("strict") is True or any(map(_is_strict, parts))
+
+
+def _or_as_json(check: Check, adapter: TypeAdapter[Any]) -> Check:
+    """Return a check of a strict type that also takes its JSON form, where a date is a string."""
+
+    def check_both(value: Any) -> Any:
+        try:
+            return check(value)
+        except ValueError as error:
+            try:
+                text = json.dumps(value, allow_nan=False, default=_json_form)
+            except (TypeError, ValueError, RecursionError):
+                raise error from None
+        return adapter.validator.validate_json(text)
+
+    return check_both
+
+
+def _json_form(value: Any) -> str:
+    """Return the text of a value that was made from JSON, as `json_fitting` does."""
+    if not isinstance(value, Decimal | bytes):
+        raise TypeError(type(value).__name__)
+    return value.decode() if isinstance(value, bytes) else str(value)
 
 
 def adapter_of(hint: Any, *, any_class: bool = False) -> TypeAdapter[Any] | None:

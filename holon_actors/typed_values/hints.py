@@ -13,13 +13,16 @@ from inspect import signature
 from types import SimpleNamespace
 from typing import Any, Optional, get_type_hints
 
+from holon_actors.typed_values.field_defaults import field_defaults, with_constraints
+
 _UNRESOLVED = (NameError, TypeError, AttributeError, SyntaxError)
 
 
 def hints_of(function: Callable[..., Any]) -> dict[str, Any]:
     """Return the type hints of a function that can be resolved, by parameter, and "return".
 
-    A parameter with the default None accepts None, also if its hint is only `int`.
+    A parameter with the default None accepts None, also if its hint is only `int`. One whose
+    default is a `Field` has the constraints of that field.
     """
     while isinstance(function, partial):
         function = function.func
@@ -31,6 +34,9 @@ def hints_of(function: Callable[..., Any]) -> dict[str, Any]:
     hints = resolved_hints(target)
     for name in _defaults_to_none(target, hints):
         hints[name] = Optional[hints[name]]  # noqa: UP045  `|` refuses hints that are functions
+    for name, field in field_defaults(target).items():
+        hint = hints.get(name, Any)
+        hints[name] = with_constraints(Optional[hint] if field.default is None else hint, field)  # noqa: UP045
     return hints
 
 

@@ -1,10 +1,11 @@
-"""Values as they leave for other programs: as their JSON Schema has them, and fit to be read again.
+"""Inputs as clients send them: under the names by which their models are read.
 
-Unlike in `to_json`, fields of models go by their aliases, and bytes stay bytes.
+Unlike in `to_json`, bytes stay bytes until the JSON is written. Results have `results.py`.
 """
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 from collections.abc import Mapping
@@ -15,16 +16,48 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.json_values import bytes_text
 from holon_actors.typed_values.to_json import plain
 
-__all__ = ["model_values", "served_json", "served_plain", "with_bytes"]
+__all__ = [
+    "json_key",
+    "marked",
+    "model_values",
+    "served_json",
+    "served_plain",
+    "with_bytes",
+    "with_escapes",
+    "without_marked",
+]
 
 _SCALARS = frozenset({str, int, bool, type(None)})
 # Stands in front of bytes until the JSON is written. No text of a user can be taken for it.
 _MARK = os.urandom(16).hex()
-_ENCODER = json.JSONEncoder(
-    ensure_ascii=False,
-    allow_nan=False,
-    default=lambda data: _MARK + bytes_text(data) if data else "",
-)
+_MARK_BYTES = _MARK.encode()
+
+
+def marked(data: bytes) -> str:
+    """Return the text that stands for bytes until `with_escapes` or `without_marked`."""
+    return _MARK + bytes_text(data)
+
+
+def with_escapes(text: bytes) -> bytes:
+    """Return JSON text in which the first character of each marked text is an escape."""
+    if _MARK_BYTES not in text:
+        return text
+    first, *others = text.split(_MARK_BYTES)
+    escaped = (each if each[:1] == b'"' else b"\\u%04x%b" % (each[0], each[1:]) for each in others)
+    return first + b"".join(escaped)
+
+
+def without_marked(value: Any) -> Any:
+    """Return JSON values with the bytes for each marked text. A key stays text."""
+    if type(value) is list:
+        return [without_marked(each) for each in value]
+    if type(value) is dict:
+        return {key.removeprefix(_MARK): without_marked(each) for key, each in value.items()}
+    is_marked = type(value) is str and value.startswith(_MARK)
+    return base64.b64decode(value[len(_MARK) :]) if is_marked else value
+
+
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=marked)
 
 
 def served_json(value: Any) -> str:
@@ -36,8 +69,7 @@ def served_json(value: Any) -> str:
     text = _ENCODER.encode(with_bytes(value))
     if _MARK not in text:
         return text
-    first, *others = text.split(_MARK)
-    return first + "".join(f"\\u{ord(each[0]):04x}{each[1:]}" for each in others)
+    return with_escapes(text.encode("utf-8", "surrogatepass")).decode("utf-8", "surrogatepass")
 
 
 def served_plain(value: Any) -> Any:
@@ -62,7 +94,7 @@ def _with_bytes(value: Any) -> Any:
     if isinstance(value, list | tuple):
         return [_with_bytes(each) for each in value]
     if isinstance(value, Mapping):
-        return {_key(key): _with_bytes(each) for key, each in value.items()}
+        return {json_key(key): _with_bytes(each) for key, each in value.items()}
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
     if is_dataclass(value) and not isinstance(value, type):
@@ -72,7 +104,8 @@ def _with_bytes(value: Any) -> Any:
     return plain(value)
 
 
-def _key(key: Any) -> Any:
+def json_key(key: Any) -> Any:
+    """Return the key of a dict as a string. Raises `ResultNotJson`."""
     return key if type(key) is str else next(iter(plain({key: None})))
 
 

@@ -21,9 +21,11 @@ from typing import Any
 from uuid import UUID
 
 from holon_actors.errors import ResultNotJson
+from holon_actors.typed_values.arrays import labelled
+from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import bytes_text
 
-__all__ = ["ResultNotJson", "dump_json", "plain"]
+__all__ = ["ResultNotJson", "dump_json", "in_order", "plain"]
 
 
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False)  # `dumps` makes one each time
@@ -67,7 +69,7 @@ def _array(value: Iterable[Any], path: str) -> list[Any]:
 
 
 def _key(key: Any, path: str) -> str:
-    if isinstance(key, str):
+    if isinstance(key, str) and not isinstance(key, Enum):
         return str(key)
     form = _plain(key, f"{path} key")
     if isinstance(form, str):
@@ -90,7 +92,7 @@ def _rich(value: Any, path: str) -> Any:
     if isinstance(value, (str, bool, int, float)):
         return _base(value, path)
     if isinstance(value, (set, frozenset)):
-        return _array(sorted(value, key=_set_order), path)
+        return _array(in_order(value), path)
     if isinstance(value, (list, tuple, deque)):
         return _array(value, path)
     return _foreign(value, path)
@@ -100,6 +102,11 @@ def _base(value: str | float, path: str) -> Any:
     """Convert an instance of a subclass by its built-in base class: numpy's float64 is a float."""
     base = next(kind for kind in (str, int, float) if isinstance(value, kind))
     return _plain(base(value), path)
+
+
+def in_order(items: Iterable[Any]) -> list[Any]:
+    """Return the items of a set in the order in which they are written."""
+    return sorted(items, key=_set_order)
 
 
 def _set_order(item: Any) -> tuple[str, Any]:
@@ -125,12 +132,16 @@ def _foreign(value: Any, path: str) -> Any:
             return bytes_text(value)
         case BaseException():
             return f"{type(value).__name__}: {value}"
+        case FileResponse():
+            return bytes_text(value.read())
     return _by_method(value, path)
 
 
 def _by_method(value: Any, path: str) -> Any:
-    """Convert models, URLs of pydantic and arrays, which have methods for this."""
+    """Convert models, URLs of pydantic, tables and arrays, which have methods for this."""
     if not isinstance(value, type):
+        if (table := labelled(value, path)) is not None:
+            return _plain(table, path)
         if callable(getattr(value, "model_dump", None)):
             return _plain(value.model_dump(mode="json"), path)
         if callable(getattr(value, "unicode_string", None)):

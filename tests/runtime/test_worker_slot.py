@@ -366,7 +366,7 @@ async def test_a_process_that_is_still_starting_is_reaped_before_its_engine_has_
     before = set(psutil.Process().children())
     async with Engine() as engine:
         execution = engine.submit(flow(abs), -1, isolation="process")
-        while not (started := set(psutil.Process().children()) - before):
+        while not (started := set(psutil.Process().children()) - before):  # noqa: ASYNC110
             await asyncio.sleep(0)
         execution.cancel()
         await engine.shutdown(0.0)

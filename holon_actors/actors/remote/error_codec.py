@@ -2,8 +2,8 @@
 
 An exception keeps its type if both nodes know it: errors of Holon, a list of built-in ones, and
 classes marked by `register_error`. Any other becomes a `RemoteError` with the name of the type, the
-text and the traceback. Data from a peer never causes a constructor to run or a module to be
-imported.
+text and the traceback, except that a `Rejected` becomes its nearest built-in class. Data from
+a peer never causes a constructor to run or a module to be imported.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
-from holon_actors.errors import ConfigError, HolonError, builtin_base
+from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
 __all__ = ["describe", "rebuild", "register_error", "remote_traceback"]
@@ -26,6 +26,8 @@ _ENTRY_CHARS = 1_000  # of one frame or message in a traceback
 _ELSEWHERE = "On the other node:\n"
 _TEXT_CHARS = 8_000
 _FACTS_MAX = 32
+# Among the attributes: the class for a node that lacks the user's subclass. No error gets it.
+_REJECTION = "_rejection"
 _PLAIN = (str, int, float, bool, bytes, type(None))
 _BUILTINS = frozenset(
     cls.__name__
@@ -61,6 +63,8 @@ def describe(error: BaseException) -> list[Any]:
     name = _wire_name(cls)
     args = [_plain(arg) for arg in _args_of(error)[:_FACTS_MAX]] if name is not None else []
     facts = {k: _plain(v) for k, v in vars(error).items() if _is_fact(k, v)} if name else {}
+    if isinstance(error, Rejected):
+        facts = {_REJECTION: stable_name(rejection_class(error)), **facts}
     return [
         name,
         stable_name(cls),
@@ -110,6 +114,8 @@ def rebuild(value: Any) -> BaseException:
     except (TypeError, ValueError):
         return RemoteError("unknown", f"an error that cannot be decoded: {value!r:.200}", "")
     error = _known(name, args, facts)
+    if error is None and isinstance(facts, dict) and _REJECTION in facts:
+        error = _known(facts[_REJECTION], [str(text)], facts)
     if error is None:
         error = RemoteError(str(type_name), str(text), str(trace))
     if trace:

@@ -14,6 +14,7 @@ a `str`.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -22,11 +23,12 @@ from holon_actors.cli.formats import Document, Format, parse_text, too_large
 from holon_actors.cli.input.documents import is_file, looks_like_file, read_file, read_stdin
 from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import Flow, FlowInputError, coerce_input
-from holon_actors.flows.inputs import parameters_of
+from holon_actors.flows.inputs import MISSING, parameters_of
 from holon_actors.flows.json_input import FittedInput, InputTypes
 
 __all__ = ["FlowInput", "data_of", "inline_document"]
 
+_ABSENT = object()  # in place of a cell that is left out
 _INLINE = "inline input"
 _NUMBER_STARTS = frozenset("-0123456789")
 
@@ -76,22 +78,30 @@ class FlowInput:
         return self.misfit(self._argument(document)) is None
 
     def _with_empty_cells(self, document: Document) -> Document:
-        """Return the rows with null for empty cells, in columns whose types accept null and refuse
-        empty text.
+        """Return the rows with the empty cells that their columns' types refuse replaced: by null
+        if that is accepted, else by the default of the field.
         """
+        nulls, left_out, texts = set[Any](), set[Any](), set[Any]()  # columns, by their stage
         filled = document
-        nulls, texts = set[Any](), set[Any]()  # columns; in `texts`, those that refuse null, too
         # A flow that runs for each row reports its columns one by one.
         while error := self.misfit(self._argument(filled)):
-            details: Any = getattr(error.__cause__, "errors", list)
-            refused = [(each["input"], step) for each in details() for step in each["loc"]]
-            texts |= {step for given, step in refused if given is None and step in nulls}
-            wanted = (nulls | {step for given, step in refused if given == ""}) - texts
-            if wanted == nulls:
+            before = len(nulls), len(left_out), len(texts)
+            for given, column in _refused_cells(error):
+                if given is _ABSENT and column in left_out:
+                    texts.add(column)
+                elif given is None and column in nulls:
+                    left_out.add(column)
+                elif isinstance(given, str) and not given:
+                    nulls.add(column)
+            if before == (len(nulls), len(left_out), len(texts)):
                 break
-            nulls = wanted
+            as_null, dropped = nulls - left_out, left_out - texts
             rows = [
-                {name: None if cell == "" and name in nulls else cell for name, cell in row.items()}
+                {
+                    name: None if cell == "" and name in as_null else cell
+                    for name, cell in row.items()
+                    if cell != "" or name not in dropped
+                }
                 for row in document.value
             ]
             filled = replace(document, value=rows)
@@ -211,3 +221,13 @@ def data_of(source: str | None, limit: int, form: Format | None) -> Any:
         raise InputMissing("input file", source, "no such file")
     found = inline_document(source, _INLINE, exact=True)
     return source if found is None else found.value
+
+
+def _refused_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:
+    """Yield each value that the types of a flow have refused, with each name that leads to it."""
+    for each in (error, *error.others):
+        if each.reason.startswith(MISSING):
+            yield _ABSENT, each.parameter
+        for detail in getattr(each.__cause__, "errors", list)():
+            given = _ABSENT if detail["type"].startswith("missing") else detail["input"]
+            yield from ((given, step) for step in detail["loc"] or (each.parameter,))

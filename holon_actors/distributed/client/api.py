@@ -27,6 +27,7 @@ from holon_actors.distributed.reports import (
 )
 from holon_actors.distributed.slices import check_partitionable
 from holon_actors.flows import Flow, current_context, flow
+from holon_actors.flows.running import current_caller
 from holon_actors.trace_context import current_trace
 
 __all__ = ["JobApi"]
@@ -200,6 +201,7 @@ class JobApi:
             trace_state="" if trace is None else trace.state,
             baggage="" if trace is None else trace.baggage,
             context=dict(current_context()) or None,
+            caller=current_caller.get(),
             code=self._code_of(served),
         )
         check_opening(opening)

@@ -60,6 +60,7 @@ class RunningJob:
             trace_state=opened.trace_state,
             baggage=opened.baggage,
             context=opened.context,
+            caller=opened.caller,
             plain=opened.plain,
             keep_above=keep_above,
             code=opened.code,

@@ -105,6 +105,7 @@ class BatchRunner:
             each=message.slice_of is None,
             trace=TraceContext.parse(message.trace, message.trace_state, message.baggage),
             context=message.context or {},
+            caller=message.caller,
         )
         with self._log.active():
             self._execution = self._server.begin(call, self._end)

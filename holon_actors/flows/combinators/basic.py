@@ -115,13 +115,18 @@ class ValidateBody(Body):
     def details(self) -> dict[str, Any]:
         return {"message": self.message}
 
+    def _error(self, label: str) -> FlowInputError:
+        error = FlowInputError(label, None, self.message)
+        error.by_validate = True
+        return error
+
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label
         (holds,) = wiring.calls
 
         def run(value: Any) -> Any:
             if not holds(single(value, label)):
-                raise FlowInputError(label, None, self.message)
+                raise self._error(label)
             return value
 
         return run
@@ -132,7 +137,7 @@ class ValidateBody(Body):
 
         async def run(value: Any) -> Any:
             if not await holds(single(value, label)):
-                raise FlowInputError(label, None, self.message)
+                raise self._error(label)
             return value
 
         return run

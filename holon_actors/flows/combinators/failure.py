@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, overload
 
+from holon_actors.errors import is_retried
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
@@ -78,7 +79,7 @@ class RetryBody(Body):
         """Decide on another run after `failed` failures. Wrong input is not retried, as it stays
         wrong.
         """
-        if failed > self.policy.max_retries or not isinstance(error, self.retry_on):
+        if failed > self.policy.max_retries or not is_retried(error, self.retry_on):
             return False
         return not isinstance(error, FlowInputError)
 
@@ -184,7 +185,7 @@ def retry(
         jitter: wait a random part of each delay (full jitter), so that callers that failed together
             do not retry together.
         retry_on: the exception class, or a tuple of classes, to retry on. `FlowInputError` and
-            cancellation are never retried.
+            cancellation are never retried, and a `Rejected` only if you name its class here.
         max_delay: the upper limit for a single delay, in seconds.
 
     Raises:

@@ -16,6 +16,7 @@ from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.runtime import Execution
 from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
+from holon_actors.serving.rejections import is_rejection, rejection_code
 from holon_actors.trace_context import TraceContext
 
 __all__ = ["Answers", "Batches", "Pairs"]
@@ -76,6 +77,7 @@ class Batches:
         """Run the flow on messages, one after the other. Returns what can be cancelled."""
         watch = _Stopwatch(self._clock)
         batch = Batch([value for _, value in pairs], watch)
+        batch.origins = [message.call_origin() for message, _ in pairs]
         call = Call(
             flow=self._settings.name,
             input=batch,
@@ -111,6 +113,8 @@ class Batches:
         if error is not None:
             is_input = isinstance(error, FlowInputError)
             code = Code.INVALID_INPUT if is_input else Code.FAILED
+            if is_rejection(error):
+                code = rejection_code(error, self._settings.flow)
             answers.append((pairs[done - 1][0], Answer(code, error=error)))
         self._answered(answers)
         self._begin_soon(pairs[done:])

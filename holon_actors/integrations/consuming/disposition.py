@@ -37,6 +37,8 @@ def disposition_of(answer: Answer, attempts: int, attempts_max: int) -> Disposit
             return Disposition("again", counts=False)  # the flow has not run, or was not let finish
         case Code.INVALID_INPUT | Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:
             return Disposition("dead", reason_of(answer))
+        case Code.REJECTED:
+            return Disposition("dead", reason_of(answer))
     if attempts < attempts_max:
         return Disposition("again", reason_of(answer))
     lines = [] if answer.error is None else traceback.format_exception(answer.error)

@@ -6,6 +6,7 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holon_actors.flows.running import Origin
 from holon_actors.trace_context import TraceContext
 
 __all__ = ["Message", "Settled"]
@@ -27,6 +28,11 @@ class Message:
     attempts: int = 1  # this one included
     has_begun: bool = False  # this attempt
     traceparent: bytes | None = None  # of the flow's run, if that is recorded
+    timestamp_ms: int | None = None  # since 1970
+
+    def call_origin(self) -> Origin:
+        """Return what `current_call()` tells the flow of this message."""
+        return Origin(self.headers, None, self.key, self.timestamp_ms)
 
     def note_span(self, span: TraceContext) -> None:
         """Let the result go on with the trace below this span."""

@@ -10,12 +10,13 @@ from holon_actors.errors import ConfigError, ResultNotJson
 from holon_actors.flows import Flow
 from holon_actors.flows import flow as make_flow
 from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.result_type import result_encoder
 from holon_actors.integrations.consuming.message import Message
-from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format
+from holon_actors.integrations.content import BYTES, JSON, MSGPACK, UNTYPED, ContentError, Format
 from holon_actors.runtime.options import level_of
 from holon_actors.serving import Call, Catalog, NameNeeded
 from holon_actors.trace_context import TraceContext
-from holon_actors.typed_values.served_values import with_bytes
+from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration
 
@@ -35,6 +36,7 @@ class ConsumerSettings:
     flow: Flow[Any, Any]
     name: str  # in the metrics
     types: InputTypes
+    results: ResultEncoder
     format: Format
     concurrency: int
     max_attempts: int
@@ -74,6 +76,7 @@ class ConsumerSettings:
             flow=made,
             name=_name_of(made),
             types=InputTypes(made),
+            results=result_encoder(made),
             format=_FORMATS[format],
             concurrency=concurrency,
             max_attempts=max_attempts,
@@ -95,6 +98,7 @@ class ConsumerSettings:
         else:
             value = None
         call = Call(flow=self.name, input=value, priority=self.priority)
+        call.origin = message.call_origin()
         if headers:
             timeout = headers.get("request-timeout")
             call.idempotency_key = headers.get("idempotency-key") or None
@@ -109,15 +113,18 @@ class ConsumerSettings:
     def _to_store(self, result: Any) -> Any:
         """Return a result without its classes, which a store of answers would refuse."""
         try:
-            return with_bytes(result)
+            return self.results.values(result)
         except (ResultNotJson, ValueError):
-            return result if self.has_output else None
+            if self.has_output:
+                raise
+            return None
 
     def result_of(self, message: Message, value: Any) -> bytes | None:
         """Return what to write for a flow's result. Raises whatever is wrong with that."""
         if not self.has_output:
             return None
-        result = self.format.write(value)
+        is_stored = bool(message.headers.get("idempotency-key"))  # then `_to_store` has had it
+        result = self.format.write(UNTYPED if is_stored else self.results, value)
         if self.message_max is not None:
             size = OVERHEAD + len(result) + len(message.key or b"")
             size += 0 if message.traceparent is None else OVERHEAD

@@ -7,7 +7,7 @@ from holon_actors.integrations.grpc.errors import (
     GrpcServerUnreachable,
 )
 from holon_actors.integrations.grpc.proto_file import proto_of
-from holon_actors.integrations.grpc.server import GrpcServer, server_credentials
+from holon_actors.integrations.grpc.server import GrpcServer, KeepAlive, server_credentials
 
 __all__ = [
     "GrpcCallError",
@@ -15,6 +15,7 @@ __all__ = [
     "GrpcClient",
     "GrpcServer",
     "GrpcServerUnreachable",
+    "KeepAlive",
     "proto_of",
     "server_credentials",
 ]

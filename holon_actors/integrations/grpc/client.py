@@ -22,10 +22,13 @@ if TYPE_CHECKING:
 __all__ = ["GrpcClient"]
 
 TIMEOUT_S = 30.0
+_ATTEMPTS = 8  # to learn the messages: during a deployment, servers of two versions answer
 
 
 class GrpcClient(ClosedByBlock):
     """Calls the flows of a `GrpcServer` at an address such as "127.0.0.1:3001".
+
+    The client learns the messages from the server, and again when a new release has changed them.
 
     `credentials` come from `grpc.ssl_channel_credentials`. `metadata` is sent with each call, for
     example `{"authorization": "Bearer TOKEN"}`. Use the client in `async with`, or call `close`
@@ -70,15 +73,17 @@ class GrpcClient(ClosedByBlock):
         """
         ends = asyncio.get_running_loop().time() + timeout
         with self._service.errors_of(flow):
-            method = await self._learned_in_time(flow, timeout)
-            if method.streams:
-                raise GrpcCallError(str(StreamNeeded(flow)), Code.INVALID_INPUT)
-            left_s = ends - asyncio.get_running_loop().time()
-            request = method.encoded(data)
-            with hop(f"rpc {flow}"):
-                metadata = self._metadata(idempotency_key)
-                reply = await method.invoke(request, timeout=left_s, metadata=metadata)
-            return method.result_of(reply)
+            for attempt in range(1, _ATTEMPTS + 1):
+                method = await self._learned_in_time(flow, timeout, ends)
+                if method.streams:
+                    raise GrpcCallError(str(StreamNeeded(flow)), Code.INVALID_INPUT)
+                with self._service.relearning(flow, method, attempt, _ATTEMPTS):
+                    request, left_s = method.encoded(data), ends - asyncio.get_running_loop().time()
+                    with hop(f"rpc {flow}"):
+                        metadata = self._metadata(method, idempotency_key)
+                        reply = await method.invoke(request, timeout=left_s, metadata=metadata)
+                    return method.result_of(reply)
+        raise AssertionError("the last attempt raises its error")
 
     async def stream(
         self, flow: str, data: Any = None, *, timeout: float = TIMEOUT_S
@@ -86,26 +91,29 @@ class GrpcClient(ClosedByBlock):
         """Yield the items of a generator flow. Raises the same errors as `call`."""
         ends = asyncio.get_running_loop().time() + timeout
         with self._service.errors_of(flow):
-            method = await self._learned_in_time(flow, timeout)
-            request = method.encoded(data)
-            left_s = ends - asyncio.get_running_loop().time()
-            call = method.invoke_stream(request, timeout=left_s, metadata=self._metadata(None))
-            try:
-                async for item in call:
-                    yield method.result_of(item)
-            finally:
-                call.cancel()  # if the caller reads no more
+            for attempt in range(1, _ATTEMPTS + 1):
+                method = await self._learned_in_time(flow, timeout, ends)
+                with self._service.relearning(flow, method, attempt, _ATTEMPTS):
+                    request, left_s = method.encoded(data), ends - asyncio.get_running_loop().time()
+                    metadata = self._metadata(method, None)
+                    call = method.invoke_stream(request, timeout=left_s, metadata=metadata)
+                    try:
+                        async for item in call:
+                            yield method.result_of(item)
+                    finally:
+                        call.cancel()  # if the caller reads no more
+                    return
 
-    async def _learned_in_time(self, flow: str, timeout: float) -> Method:
+    async def _learned_in_time(self, flow: str, timeout: float, ends: float) -> Method:
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout_at(ends):
                 return await self._method(flow)
         except TimeoutError:
             text = f"{flow}: no response within {timeout:g} s"
             raise GrpcCallTimeout(text, Code.TIMED_OUT) from None
 
-    def _metadata(self, key: str | None) -> list[tuple[str, str]]:
-        metadata = [*self._service.metadata]
+    def _metadata(self, method: Method, key: str | None) -> list[tuple[str, str]]:
+        metadata = [*self._service.metadata, method.schema]
         if key is not None:
             if not (key.isascii() and key.isprintable()):  # metadata has room for nothing else
                 text = f"an idempotency-key must be printable ASCII, got {key!r}"

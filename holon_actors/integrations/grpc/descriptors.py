@@ -2,7 +2,7 @@
 
 A flow `add(x: int, y: int)` becomes the method `add`, which takes an `addRequest` with the fields
 `x` and `y` and returns an `addReply` with the field `result`. Fields are numbered in the order of
-the parameters: add new ones at the end, so that clients that know the old ones go on.
+the parameters, unless a lock file has their numbers.
 
 Protocol buffers cannot tell an empty list from one that was left out, nor null from a field that
 was. A field has its own type only if both mean the same to the flow. Any other field, and what has
@@ -11,19 +11,26 @@ no type in protocol buffers, is a `google.protobuf.Value`, which is any JSON val
 
 from __future__ import annotations
 
+import hashlib
+import json
+import os
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from google.protobuf import descriptor_pb2, struct_pb2
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.schema import item_schema, output_schema
 from holon_actors.integrations.grpc.field_types import FieldTypes, json_name, names_fit
+from holon_actors.integrations.grpc.forms import is_repeated
+from holon_actors.integrations.grpc.proto_lock import ProtoLock
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.serving import Catalog, ServedFlow
 
-__all__ = ["file_of", "methods_of", "split_name"]
+__all__ = ["SCHEMA_KEY", "ServiceFile", "file_of", "methods_of", "schema_digest", "split_name"]
+
+SCHEMA_KEY = "holon-schema"  # in the metadata: the `schema_digest` that a client has learned
 
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 
@@ -56,9 +63,19 @@ def methods_of(catalog: Catalog) -> dict[str, ServedFlow]:
     return found
 
 
-def file_of(service: str, methods: Mapping[str, ServedFlow]) -> tuple[Any, set[str]]:
-    """Return the description of a service, and the full names of the fields of requests that are
-    null if they are left out. Raises `ConfigError` for a name that cannot be one.
+class ServiceFile(NamedTuple):
+    """The description of a service."""
+
+    file: Any  # a `FileDescriptorProto`
+    nullable: set[str]  # the full names of the fields of requests that are null if left out
+    with_computed_fields: list[str]  # messages in which a new field would move another
+
+
+def file_of(
+    service: str, methods: Mapping[str, ServedFlow], lock: str | os.PathLike[str] | None = None
+) -> ServiceFile:
+    """Return the description of a service, with the numbers in a `lock` file, which it updates.
+    Raises `ConfigError` for a name that cannot be one, and for what the lock does not allow.
     """
     package, service_name = split_name(service)
     made = descriptor_pb2.FileDescriptorProto(
@@ -67,6 +84,7 @@ def file_of(service: str, methods: Mapping[str, ServedFlow]) -> tuple[Any, set[s
     made.dependency.append(struct_pb2.DESCRIPTOR.name)
     described = made.service.add(name=service_name)
     nullable: set[str] = set()
+    computed: list[str] = []
     for name, served in methods.items():
         fields = RequestFields.of(served)
         _check_names(served.name, fields.schemas)
@@ -74,20 +92,43 @@ def file_of(service: str, methods: Mapping[str, ServedFlow]) -> tuple[Any, set[s
         types = FieldTypes(package, request)
         types.add(fields.schemas, fields.required)
         nullable |= types.nullable
+        request.reserved_name.extend(fields.unsettable)
         result = (
             item_schema(served.flow)
             if served.streams
-            else output_schema(served.flow, batch_items=False)
+            else output_schema(served.flow, numbered=True)
         )
         reply = made.message_type.add(name=f"{name}Reply")
-        FieldTypes(package, reply, is_reply=True).add({"result": result or {}}, {"result"})
+        types = FieldTypes(package, reply, is_reply=True)
+        types.add({"result": result or {}}, {"result"})
+        computed += types.with_computed_fields
         described.method.add(
             name=name,
             input_type=f".{package}.{request.name}",
             output_type=f".{package}.{reply.name}",
             server_streaming=served.streams,
         )
-    return made, nullable
+    if lock is not None:
+        locked = ProtoLock(lock)
+        locked.number(made)
+        locked.save()
+    return ServiceFile(made, nullable, sorted(set(computed)))
+
+
+def schema_digest(method: Any) -> str:
+    """Return a digest of the names, numbers and types in the messages of a `MethodDescriptor`."""
+    found: dict[str, Any] = {}
+    pending = [method.input_type, method.output_type]
+    while pending:
+        message = pending.pop()
+        if message.full_name not in found and not message.full_name.startswith("google."):
+            found[message.full_name] = [
+                [f.name, f.number, f.type, is_repeated(f), f.message_type and f.message_type.name]
+                for f in message.fields
+            ]
+            pending += [f.message_type for f in message.fields if f.message_type is not None]
+    text = json.dumps([found, bool(method.server_streaming)], sort_keys=True)
+    return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
 
 def _check_names(flow: str, names: Iterable[str]) -> None:

@@ -11,12 +11,17 @@ __all__ = ["GrpcCallError", "GrpcCallTimeout", "GrpcServerUnreachable"]
 
 @wire_named("holon_actors.integrations.grpc.errors.GrpcCallError")
 class GrpcCallError(HolonError):
-    """A gRPC call failed. `code` is the outcome of the call; `retry_after` is in seconds."""
+    """A gRPC call failed. `code` is the outcome of the call; `retry_after` is in seconds. `status`
+    is the name of the gRPC status, such as "NOT_FOUND", or None if the call was not sent.
+    """
 
-    def __init__(self, text: str, code: Code, retry_after: float | None = None) -> None:
+    def __init__(
+        self, text: str, code: Code, retry_after: float | None = None, status: str | None = None
+    ) -> None:
         super().__init__(text)
         self.code = code
         self.retry_after = retry_after
+        self.status = status
 
 
 @wire_named("holon_actors.integrations.grpc.errors.GrpcCallTimeout")

@@ -10,6 +10,8 @@ from typing import Any
 
 from google.protobuf import descriptor_pb2
 
+from holon_actors.typed_values.result_schema import COMPUTED, READ_AS, RESERVED
+
 __all__ = ["FieldTypes", "json_name", "names_fit"]
 
 Field = descriptor_pb2.FieldDescriptorProto
@@ -38,6 +40,20 @@ def names_fit(names: Collection[str]) -> bool:
     return fit and len({json_name(name) for name in names}) == len(names)
 
 
+def _field_names(schemas: Mapping[str, Any]) -> list[str] | None:
+    """Return the names of the fields for properties, or None if no message can have them.
+
+    The names that are read decide that, as they did when clients were generated. A name that is
+    sent and cannot be that of a field becomes its `json_name`.
+    """
+    read_as = [schema.get(READ_AS, name) for name, schema in schemas.items()]
+    if not names_fit(read_as):
+        return None
+    if names_fit(schemas):
+        return list(schemas)
+    return read_as
+
+
 @dataclass(frozen=True, slots=True)
 class _Type:
     number: int
@@ -58,6 +74,7 @@ class FieldTypes:
         self._path = f".{package}.{root.name}"
         self._is_reply = is_reply
         self.nullable: set[str] = set()  # full names of fields that are null if left out
+        self.with_computed_fields: list[str] = []  # messages; a new field would move those
         self._definitions: Mapping[str, Any] = {}  # those seen last, by name
         self._made: dict[str, str] = {}  # paths of messages, by the text of their schemas
         self._names = {"google"}  # it would hide the package
@@ -70,13 +87,24 @@ class FieldTypes:
     def _fill(
         self, message: Any, path: str, schemas: Mapping[str, Any], required: Collection[str]
     ) -> None:
-        oneofs = set(schemas)
-        for number, (name, schema) in enumerate(schemas.items(), 1):
+        names = _field_names(schemas)
+        assert names is not None
+        oneofs = set(names)
+        if any(schema.get(COMPUTED) for schema in schemas.values()):
+            self.with_computed_fields.append(message.name)
+        for number, (name, (sent_as, schema)) in enumerate(
+            zip(names, schemas.items(), strict=True), 1
+        ):
+            if RESERVED in schema:
+                message.reserved_range.add(start=number, end=number + 1)
+                continue
             found = self._type(schema, name, is_required=self._is_reply or name in required)
             if found.many == "map" and _entry_name(name) in schemas:
                 found = _VALUE  # the message of its entries would have the name of a field
             field = message.field.add(name=name, number=number, label=Field.LABEL_OPTIONAL)
             field.type = found.number
+            if sent_as != name:
+                field.json_name = sent_as
             if found.name:
                 field.type_name = found.name
             if self._resolved(schema)[1]:
@@ -115,7 +143,9 @@ class FieldTypes:
         fields = kind.get("properties")
         if of_schema != "object" or not fields or kind.get("additionalProperties"):
             return None
-        return _Type(Field.TYPE_MESSAGE, self._message(kind, name)) if names_fit(fields) else None
+        if _field_names(fields) is None:
+            return None
+        return _Type(Field.TYPE_MESSAGE, self._message(kind, name))
 
     def _many(self, kind: Mapping[str, Any], name: str) -> _Type | None:
         """Return the type of a list or a dict. Their items cannot be null, nor lists."""

@@ -13,13 +13,14 @@ from typing import Any
 from google.protobuf import message_factory
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
+from holon_actors.integrations.grpc.field_types import json_name
 from holon_actors.integrations.grpc.json_value import read_value, write_value
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.scalars import SCALARS
 from holon_actors.typed_values.served_values import model_values, served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
-__all__ = ["Form"]
+__all__ = ["Form", "is_repeated"]
 
 _VALUE = "google.protobuf.Value"
 
@@ -62,7 +63,8 @@ class Form:
 
         fill_value = partial(_fill_value, with_bytes if is_strict else served_plain)
         self._fields = {
-            field.name: _field(field, nullable, form_of, fill_value) for field in described.fields
+            _key_of(field): _field(field, nullable, form_of, fill_value)
+            for field in described.fields
         }
 
     # --- reading ---
@@ -72,14 +74,15 @@ class Form:
         nullable or have many values.
         """
         values = {}
-        for name, field in self._fields.items():
+        for key, field in self._fields.items():
+            name = field.name
             if field.many:
-                values[name] = _read_many(field, getattr(message, name))
+                values[key] = _read_many(field, getattr(message, name))
             elif message.HasField(name):
                 value = getattr(message, name)
-                values[name] = value if field.read is None else field.read(value)
+                values[key] = value if field.read is None else field.read(value)
             elif field.is_nullable:
-                values[name] = None
+                values[key] = None
         return values
 
     # --- writing ---
@@ -142,7 +145,13 @@ class Form:
             setattr(message, name, field.convert(value))
 
 
-def _is_repeated(field: FieldDescriptor) -> bool:
+def _key_of(field: FieldDescriptor) -> str:
+    """Return the name of a field in Python: its `json_name`, if it was given one."""
+    return str(field.name if field.json_name == json_name(field.name) else field.json_name)
+
+
+def is_repeated(field: FieldDescriptor) -> bool:
+    """Return whether a field is a list or a map."""
     if hasattr(field, "is_repeated"):
         return bool(field.is_repeated)
     return bool(field.label == field.LABEL_REPEATED)  # protobuf before 6.31
@@ -155,7 +164,7 @@ def _field(
     fill_value: Callable[[Any, Any], None],
 ) -> _Field:
     """Return how to read and write a field."""
-    name, many, inner = field.name, "list" if _is_repeated(field) else "", field
+    name, many, inner = field.name, "list" if is_repeated(field) else "", field
     is_nullable = nullable is None or field.full_name in nullable
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         many, inner = "map", field.message_type.fields_by_name["value"]

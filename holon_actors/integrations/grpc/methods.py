@@ -4,67 +4,120 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+import os
+from dataclasses import dataclass
 from typing import Any, NoReturn
 
 import grpc
 from google.protobuf import descriptor_pool, struct_pb2
 from google.protobuf.message import DecodeError, EncodeError
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
-from grpc_reflection.v1alpha import reflection, reflection_pb2
+from grpc_reflection.v1alpha import reflection, reflection_pb2, reflection_pb2_grpc
 from grpc_status import rpc_status
 
+from holon_actors.errors import ResultNotJson
 from holon_actors.flows import FlowInputError
-from holon_actors.integrations.grpc.descriptors import file_of, methods_of, split_name
+from holon_actors.flows.result_type import result_encoder
+from holon_actors.flows.running import Origin
+from holon_actors.integrations.grpc.callers import (
+    GuardedReflection,
+    TokenCheck,
+    certificate_of,
+    origin_of,
+)
+from holon_actors.integrations.grpc.descriptors import (
+    SCHEMA_KEY,
+    file_of,
+    methods_of,
+    schema_digest,
+    split_name,
+)
 from holon_actors.integrations.grpc.forms import Form
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import RequestFields
-from holon_actors.integrations.grpc.statuses import status_of
+from holon_actors.integrations.grpc.statuses import schema_changed, status_of
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, ServedFlow
+from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.trace_context import TraceContext
 
-__all__ = ["Methods"]
+__all__ = ["Methods", "Serving"]
 
 _KEY_MAX = 255  # characters of an idempotency key
 _BUILT_IN = (struct_pb2, health_pb2, reflection_pb2)
+_TRACE_ID = "x-trace-id"  # in the trailing metadata
 
 _log = logging.getLogger("holon_actors")
 
-_OPEN = f"/{health.SERVICE_NAME}/"  # probes have no tokens
+Context = grpc.aio.ServicerContext
+
+
+@dataclass(frozen=True, slots=True)
+class Serving:
+    """What the handlers of one server share."""
+
+    flows: FlowServer
+    authenticator: Authenticator | None
+    timeout_s: float | None  # the limit of all calls
+
+    def timeout_of(self, context: Context) -> float | None:
+        """Return the seconds that a call has, or None for the default."""
+        left_s: float | None = context.time_remaining()
+        if left_s is None or self.timeout_s is None:
+            return self.timeout_s if left_s is None else left_s
+        return min(left_s, self.timeout_s)
+
+    async def caller_of(self, context: Context, origin: Origin) -> str | None:
+        """Return the identity of a caller, or end the call of one that is not admitted."""
+        if self.authenticator is None:
+            return None
+        certificate, limit_s = certificate_of(context), self.timeout_of(context)
+        found = await self.authenticator.identify(self.flows.engine, origin, certificate, limit_s)
+        if isinstance(found, Answer):
+            await _abort(found, "authenticate", context, TraceContext.from_headers(origin.headers))
+        return found
 
 
 class Methods:
     """The service of a catalog, with its health and its description for clients."""
 
-    def __init__(self, service: str, catalog: Catalog) -> None:
+    def __init__(self, service: str, catalog: Catalog, lock: str | os.PathLike[str] | None) -> None:
         self.service = service
         self._package = split_name(service)[0]
         self._flows = methods_of(catalog)
-        file, self._nullable = file_of(service, self._flows)
+        file, self._nullable, computed = file_of(service, self._flows, lock)
+        if computed and lock is None:
+            _log.warning(
+                "gRPC: a new field in %s would take the number of a computed field, and existing"
+                " clients would misread both; keep the numbers with --proto-lock or lock=",
+                ", ".join(computed),
+            )
         self._pool = descriptor_pool.DescriptorPool()  # its own: two servers may have one name
         for module in _BUILT_IN:
             self._pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb)
         self._pool.AddSerializedFile(file.SerializeToString())
         self._health = health.aio.HealthServicer()
 
-    def server(self, flows: FlowServer, max_body: int, tokens: BearerTokens) -> grpc.aio.Server:
+    def server(
+        self, serving: Serving, tokens: BearerTokens, options: list[tuple[str, int]]
+    ) -> grpc.aio.Server:
         """Return a server that does not listen yet."""
         made = grpc.aio.server(
-            interceptors=[TokenCheck(tokens)] if tokens else None,
-            options=[
-                ("grpc.max_receive_message_length", max_body),
-                ("grpc.so_reuseport", 0),  # else two servers could have one port
-            ],
+            interceptors=[TokenCheck(tokens)] if tokens else None, options=options
         )
         handlers = {
-            name: self._handler(name, served, flows, made) for name, served in self._flows.items()
+            name: self._handler(name, served, serving, made) for name, served in self._flows.items()
         }
         generic = grpc.method_handlers_generic_handler(self.service, handlers)
         made.add_generic_rpc_handlers((generic,))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, made)
+
+        async def admit(context: Context) -> None:
+            await serving.caller_of(context, origin_of(context))
+
         names = (self.service, reflection.SERVICE_NAME, health.SERVICE_NAME)
-        reflection.enable_server_reflection(names, made, pool=self._pool)
+        described = GuardedReflection(names, self._pool, admit)
+        reflection_pb2_grpc.add_ServerReflectionServicer_to_server(described, made)
         return made
 
     async def become_ready(self) -> None:
@@ -76,12 +129,10 @@ class Methods:
         await self._health.enter_graceful_shutdown()
 
     def _handler(
-        self, name: str, served: ServedFlow, flows: FlowServer, server: grpc.aio.Server
+        self, name: str, served: ServedFlow, serving: Serving, server: grpc.aio.Server
     ) -> Any:
-        described = self._pool.FindMessageTypeByName
-        request = Form(described(f"{self._package}.{name}Request"), self._nullable)
-        reply = Form(described(f"{self._package}.{name}Reply"))
-        method = _Method(served, flows, request, reply)
+        described = self._pool.FindServiceByName(self.service).methods_by_name[name]
+        method = _Method(served, serving, described, self._nullable)
         method.server = server
         if served.streams:
             return grpc.unary_stream_rpc_method_handler(method.stream)
@@ -93,50 +144,57 @@ class _Method:
     gets the answer that any other wrong input gets.
     """
 
-    def __init__(self, served: ServedFlow, flows: FlowServer, request: Form, reply: Form) -> None:
+    def __init__(
+        self, served: ServedFlow, serving: Serving, described: Any, nullable: set[str]
+    ) -> None:
         self._served = served
-        self._flows = flows
-        self._request = request
-        self._reply = reply
+        self._serving = serving
+        self._flows = serving.flows
+        self._request = Form(described.input_type, nullable)
+        self._reply = Form(described.output_type)
+        self._schema = schema_digest(described)
         self._fields = RequestFields.of(served)
+        self._values = result_encoder(served.flow).values
         self.server: Any = None  # it would end with the last reference to it
 
-    async def call(self, data: bytes, context: grpc.aio.ServicerContext) -> bytes:
+    async def call(self, data: bytes, context: Context) -> bytes:
         """Answer a call that has one result."""
-        answer = await self._answer(data, context, None)
+        call = await self._call_of(data, context)
+        if call.idempotency_key is None:
+            answer = await self._begun(call)
+        else:
+            call.convert = self._as_sent
+            answer = await asyncio.shield(self._flows.detach(call))
         if answer.code is Code.OK:
             try:
-                return self._encoded(answer.value)
-            except Misfit as error:
+                is_stored = call.idempotency_key is not None
+                reply = self._encoded(answer.value if is_stored else self._as_sent(answer.value))
+            except Exception as error:  # noqa: BLE001  # also of a serializer of the user's
                 answer = Answer(Code.FAILED, error=error)
-        await self._abort(answer, context)
+            else:
+                context.set_trailing_metadata(_trace_metadata(call.span or call.trace))
+                return reply
+        await _abort(answer, self._served.name, context, call.span or call.trace)
         raise AssertionError  # `abort` has raised
 
-    async def stream(self, data: bytes, context: grpc.aio.ServicerContext) -> None:
+    async def stream(self, data: bytes, context: Context) -> None:
         """Answer a call of a generator. Its next item is asked for when this one was taken."""
 
         async def put(item: Any) -> None:
-            await context.write(self._encoded(item))
+            reply = self._encoded(self._as_sent(item))
+            try:
+                await context.write(reply)
+            except grpc.aio.BaseError:  # the reader has left, which is no failure of the flow
+                handler.cancel()
+                await asyncio.get_running_loop().create_future()
 
-        answer = await self._answer(data, context, put)
+        handler = asyncio.current_task()
+        assert handler is not None
+        call = await self._call_of(data, context)
+        answer = await self._flows.answer(call, put)
         if answer.code is not Code.OK:
-            await self._abort(answer, context)
-
-    async def _answer(
-        self,
-        data: bytes,
-        context: grpc.aio.ServicerContext,
-        put: Callable[[Any], Awaitable[None]] | None,
-    ) -> Answer:
-        try:
-            call = self._call_of(data, context)
-        except FlowInputError as error:
-            return Answer(Code.INVALID_INPUT, error=error)
-        if put is None and call.idempotency_key is None:
-            return await self._begun(call)
-        if put is None:
-            call.convert = self._as_replied
-        return await self._flows.answer(call, put)
+            await _abort(answer, self._served.name, context, call.span or call.trace)
+        context.set_trailing_metadata(_trace_metadata(call.span))
 
     async def _begun(self, call: Call) -> Answer:
         """Return what `FlowServer.answer` would, sooner."""
@@ -156,34 +214,40 @@ class _Method:
                 execution.cancel()
             raise
 
-    def _call_of(self, data: bytes, context: grpc.aio.ServicerContext) -> Call:
-        served = self._served
+    async def _call_of(self, data: bytes, context: Context) -> Call:
+        """Return the call in a request, or end one that cannot be made."""
+        served, origin = self._served, origin_of(context)
+        metadata = origin.headers
+        call = Call(flow=served.name, version=served.version, origin=origin)
+        call.trace, call.baggage = TraceContext.from_headers(metadata), metadata.get("baggage", "")
+        if self._serving.authenticator is not None:
+            call.caller = await self._serving.caller_of(context, origin)
+        if metadata.get(SCHEMA_KEY, self._schema) != self._schema:
+            await context.abort_with_status(rpc_status.to_status(schema_changed(served.name)))
+        call.timeout = self._serving.timeout_of(context)
+        key = call.idempotency_key = metadata.get("idempotency-key")
         try:
-            message = self._request.message.FromString(data)
+            if key is not None and not (0 < len(key) <= _KEY_MAX and key.isprintable()):
+                reason = f"an idempotency-key must have 1 to {_KEY_MAX} printable characters"
+                raise FlowInputError(served.name, None, reason)
+            call.input = self._fields.input_of(self._read(data), is_kept=key is not None)
+        except FlowInputError as error:
+            await _abort(Answer(Code.INVALID_INPUT, error=error), served.name, context, call.trace)
+        return call
+
+    def _read(self, data: bytes) -> dict[str, Any]:
+        try:
+            return self._request.read(self._request.message.FromString(data))
         except DecodeError:
             reason = "the message is malformed, or nested too deeply"
-            raise FlowInputError(served.name, None, reason) from None
-        metadata: Mapping[str, Any] = dict(context.invocation_metadata() or ())
-        key = metadata.get("idempotency-key")
-        if key is not None and len(key) not in range(1, _KEY_MAX + 1):
-            reason = f"an idempotency-key must have 1 to {_KEY_MAX} characters"
-            raise FlowInputError(served.name, None, reason)
-        return Call(
-            flow=served.name,
-            version=served.version,
-            input=self._fields.input_of(self._request.read(message), is_kept=key is not None),
-            timeout=context.time_remaining(),
-            idempotency_key=key,
-            trace=TraceContext.from_headers(metadata),
-            baggage=metadata.get("baggage", ""),
-        )
+            raise FlowInputError(self._served.name, None, reason) from None
 
-    def _as_replied(self, result: Any) -> Any:
-        """Return a result as its reply has it. Its JSON form would lose some values."""
+    def _as_sent(self, result: Any) -> Any:
+        """Return a result as its declared type has it. Raises `Misfit`."""
         try:
-            return self._reply.read(self._reply.write_only("result", result))["result"]
-        except Misfit:
-            return result  # `_encoded` tells each caller
+            return self._values(result)
+        except ResultNotJson as error:
+            raise Misfit(f"{error.reason}, at {error.path}", ("result",)) from None
 
     def _encoded(self, result: Any) -> bytes:
         """Return the reply with a result. Raises `Misfit`."""
@@ -193,34 +257,17 @@ class _Method:
         except EncodeError:
             raise Misfit("too large for a message", ("result",)) from None
 
-    async def _abort(self, answer: Answer, context: grpc.aio.ServicerContext) -> None:
-        if answer.code is Code.FAILED:
-            _log.error("flow %r failed", self._served.name, exc_info=answer.error)
-        status = status_of(answer, self._served.name)
-        await context.abort_with_status(rpc_status.to_status(status))
+
+def _trace_metadata(trace: TraceContext | None) -> tuple[tuple[str, str], ...]:
+    return ((_TRACE_ID, os.urandom(16).hex() if trace is None else trace.trace_id),)
 
 
-class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has no types
-    """Looks at the metadata of each call before its method is found."""
-
-    def __init__(self, tokens: BearerTokens) -> None:
-        self._tokens = tokens
-
-    async def intercept_service(
-        self,
-        continuation: Callable[[grpc.HandlerCallDetails], Awaitable[grpc.RpcMethodHandler]],
-        details: grpc.HandlerCallDetails,
-    ) -> grpc.RpcMethodHandler:
-        """Return the handler of the call, or one that refuses it."""
-        sent: dict[str, Any] = dict(details.invocation_metadata or ())
-        if details.method.startswith(_OPEN) or self._tokens.accept(sent.get("authorization", "")):
-            return await continuation(details)
-        return _REFUSAL
-
-
-async def _refuse(_: Any, context: grpc.aio.ServicerContext) -> NoReturn:
-    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "a valid bearer token is required")
+async def _abort(
+    answer: Answer, flow: str, context: Context, trace: TraceContext | None
+) -> NoReturn:
+    metadata = _trace_metadata(trace)
+    if answer.code is Code.FAILED:
+        _log.error("flow %r failed (trace %s)", flow, metadata[0][1], exc_info=answer.error)
+    status = rpc_status.to_status(status_of(answer, flow))
+    await context.abort(status.code, status.details, (*status.trailing_metadata, *metadata))
     raise AssertionError  # `abort` has raised
-
-
-_REFUSAL = grpc.stream_stream_rpc_method_handler(_refuse)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Container, Iterator
 from typing import Any
 
 from google.protobuf import descriptor_pb2
 
-__all__ = ["proto_text"]
+__all__ = ["field_type", "proto_text"]
 
 Field = descriptor_pb2.FieldDescriptorProto
 _SCALARS = {
@@ -49,21 +50,34 @@ def _method(method: Any, package: str, methods: Container[str]) -> str:
 
 
 def _message(message: Any, package: str, indent: str) -> Iterator[str]:
-    entries = {nested.name: nested for nested in message.nested_type if nested.options.map_entry}
     yield f"{indent}message {message.name} {{"
     for nested in message.nested_type:
-        if nested.name not in entries:
+        if not nested.options.map_entry:
             yield from _message(nested, package, indent + "  ")
     for field in message.field:
         label = "optional " if field.proto3_optional else ""
-        kind = _type(field)
-        entry = entries.get(field.type_name.rpartition(".")[2])
-        if entry is not None:
-            kind = f"map<string, {_type(entry.field[1])}>"
-        elif field.label == Field.LABEL_REPEATED:
-            label = "repeated "
-        yield f"{indent}  {label}{kind} {field.name} = {field.number};"
+        renamed = f" [json_name = {json.dumps(field.json_name)}]" if field.json_name else ""
+        kind, _ = field_type(message, field)
+        yield f"{indent}  {label}{kind} {field.name} = {field.number}{renamed};"
+    for each in message.reserved_range:
+        yield f"{indent}  reserved {each.start};"
+    for name in message.reserved_name:
+        yield f'{indent}  reserved "{name}";'
     yield f"{indent}}}"
+
+
+def field_type(message: Any, field: Any, anonymous: str = "") -> tuple[str, str]:
+    """Return the type of a field as it is written, and the full name of a message of the service in
+    it, if there is one. `anonymous` is written in place of that message's name.
+    """
+    entries = {nested.name: nested for nested in message.nested_type if nested.options.map_entry}
+    entry = entries.get(field.type_name.rpartition(".")[2])
+    inner = field if entry is None else entry.field[1]
+    own = "" if inner.type_name.startswith(".google.protobuf.") else inner.type_name
+    kind = (own and anonymous) or _type(inner)
+    if entry is not None:
+        return f"map<string, {kind}>", own
+    return f"repeated {kind}" if field.label == Field.LABEL_REPEATED else kind, own
 
 
 def _type(field: Any) -> str:

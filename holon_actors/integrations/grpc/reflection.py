@@ -12,10 +12,12 @@ from google.protobuf.message import DecodeError
 from grpc_reflection.v1alpha import reflection_pb2
 
 from holon_actors.flows import FlowInputError
+from holon_actors.flows.schema import UNSETTABLE
+from holon_actors.integrations.grpc.descriptors import SCHEMA_KEY, schema_digest
 from holon_actors.integrations.grpc.errors import GrpcCallError
 from holon_actors.integrations.grpc.forms import Form
 from holon_actors.integrations.grpc.misfits import Misfit
-from holon_actors.integrations.grpc.statuses import error_of
+from holon_actors.integrations.grpc.statuses import error_of, is_schema_changed
 from holon_actors.serving import Code
 
 __all__ = ["Method", "Service"]
@@ -36,6 +38,10 @@ class Method:
         self._takes_objects = any(field.message_type for field in described.input_type.fields)
         self._request = Form(described.input_type, is_strict=True)
         self._reply = Form(described.output_type)
+        self.schema = SCHEMA_KEY, schema_digest(described)  # for the metadata
+        request = descriptor_pb2.DescriptorProto()
+        described.input_type.CopyToProto(request)
+        self._unsettable = list(request.reserved_name)
 
     def encoded(self, data: Any) -> bytes:
         """Return the request for an input. Raises `FlowInputError`."""
@@ -53,6 +59,9 @@ class Method:
         """
         names = self._names
         if not names:
+            for name in self._unsettable if isinstance(data, dict) else ():
+                if name in data:
+                    raise Misfit(UNSETTABLE, (name,))
             return {}
         if len(names) == 1:
             # Text, a number or a list of them is never a dict: it has to be the parameter's name.
@@ -117,6 +126,22 @@ class Service:
             method.name: Method(self.channel, f"/{self.name}/{method.name}", method)
             for method in found.methods
         }
+
+    @contextmanager
+    def relearning(self, flow: str, method: Method, attempt: int, attempts: int) -> Iterator[None]:
+        """Forget a method, and suppress the error, if the server may have other messages by now.
+        The call has not started then.
+        """
+        try:
+            yield
+        except (FlowInputError, grpc.aio.AioRpcError) as error:
+            if isinstance(error, FlowInputError):  # it may name a field that is new
+                if attempt > 1:
+                    raise
+            elif attempt == attempts or not is_schema_changed(error):
+                raise
+            if self.methods.get(flow) is method:
+                del self.methods[flow]
 
     @contextmanager
     def errors_of(self, flow: str) -> Iterator[None]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -11,6 +10,7 @@ from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.schema import input_schema
 from holon_actors.flows.shape import entry_of
 from holon_actors.serving import ServedFlow
+from holon_actors.typed_values.field_defaults import with_real_defaults
 
 __all__ = ["RequestFields"]
 
@@ -28,6 +28,7 @@ class RequestFields:
     required: frozenset[str]
     is_named: bool  # the input is a dict of the fields, else the value of the only one
     is_ordered: bool = False  # a list of all fields would do as well
+    unsettable: tuple[str, ...] = ()  # the settings of a flow without inputs
 
     @classmethod
     def of(cls, served: ServedFlow) -> RequestFields:
@@ -39,7 +40,8 @@ class RequestFields:
         if parameters is None:  # the flow begins with a composition
             return cls({"value": schema}, frozenset({"value"}), is_named=False)
         if parameters.shape == "none":
-            return cls({}, frozenset(), is_named=True)
+            settings = tuple(sorted(name for name in parameters.settings if name.isascii()))
+            return cls({}, frozenset(), is_named=True, unsettable=settings)
         is_open = parameters.takes_rest or parameters.takes_any_keyword
         if parameters.shape == "one":
             schemas = {parameters.inputs[0]: schema}
@@ -71,7 +73,7 @@ class RequestFields:
 
 def _defaults_of(function: Any) -> dict[str, Any]:
     try:
-        parameters = inspect.signature(function).parameters.values()
+        parameters = with_real_defaults(function).parameters.values()
     except (TypeError, ValueError):
         return {}
     return {each.name: each.default for each in parameters if each.default is not each.empty}

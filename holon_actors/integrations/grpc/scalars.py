@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
+from pydantic_core import SchemaValidator
 
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.typed_values.to_json import plain
@@ -13,6 +14,7 @@ from holon_actors.typed_values.to_json import plain
 __all__ = ["SCALARS"]
 
 _INT64 = range(-(2**63), 2**63)
+_DURATION = SchemaValidator({"type": "timedelta"})
 
 
 def _integer(value: Any) -> int:
@@ -36,6 +38,8 @@ def _number(value: Any) -> float:
     if not isinstance(value, float):  # also one that JSON does not have
         value = plain(value)
     try:
+        if isinstance(value, str) and value.lstrip("-").startswith("P"):  # as models write it
+            return _DURATION.validate_python(value).total_seconds()  # type: ignore[no-any-return]
         return float(value)
     except (TypeError, ValueError, OverflowError):
         raise _refused("a number", value) from None

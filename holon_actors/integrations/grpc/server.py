@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +20,7 @@ from holon_actors.serving import (
     IdempotencyStore,
     json_encoding,
 )
+from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.catalog import Flows
 from holon_actors.serving.lifecycle import (
@@ -26,16 +29,63 @@ from holon_actors.serving.lifecycle import (
     default_engine,
     flow_server,
 )
+from holon_actors.serving.server import STREAMS_MAX
 from holon_actors.serving.shield import whole
-from holon_actors.typed_values.setting_checks import check_seconds
-from holon_actors.typed_values.units import parse_size
+from holon_actors.typed_values.setting_checks import check_integer, check_seconds
+from holon_actors.typed_values.units import parse_duration, parse_size
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     import grpc
 
-__all__ = ["GrpcServer", "server_credentials"]
+__all__ = ["GrpcServer", "KeepAlive", "server_credentials"]
 
 STOP_S = 1.0  # for answers on their way, and for those who watch the health
+_INT_MAX = 2**31 - 1  # of an option
+
+
+@wire_named("holon.KeepAlive")
+@dataclass(frozen=True, kw_only=True)
+class KeepAlive:
+    """How a gRPC server keeps connections alive. Each value is in seconds, or a string such as
+    "30s".
+
+    - `interval`: the server pings a connection that has been idle for this long, so that proxies
+      keep it and a dead client is noticed.
+    - `timeout`: it closes the connection if a ping is not answered within this time.
+    - `min_client_interval`: clients may ping this often, also without a call. One that keeps
+      pinging more often is disconnected.
+    - `max_connection_age`: the server asks a client to reconnect after this time, so that new
+      servers get a share of the load. Calls in flight finish. None for no limit.
+
+    Raises `ConfigError` if a value is invalid.
+    """
+
+    interval: float | str = "2h"
+    timeout: float | str = "20s"
+    min_client_interval: float | str = "10s"
+    max_connection_age: float | str | None = None
+
+    def __post_init__(self) -> None:
+        self._options()
+
+    def _options(self) -> list[tuple[str, int]]:
+        names = {
+            "grpc.keepalive_time_ms": "interval",
+            "grpc.keepalive_timeout_ms": "timeout",
+            "grpc.http2.ping_timeout_ms": "timeout",
+            "grpc.http2.min_ping_interval_without_data_ms": "min_client_interval",
+            "grpc.max_connection_age_ms": "max_connection_age",
+        }
+        found = [
+            ("grpc.keepalive_permit_without_calls", 1),
+            ("grpc.http2.max_pings_without_data", 0),
+        ]
+        for option, name in names.items():
+            if (value := getattr(self, name)) is not None:
+                seconds = parse_duration(value, f"KeepAlive({name})")
+                found.append((option, int(min(max(1000 * seconds, 1), _INT_MAX))))
+        return found
 
 
 class GrpcServer(FlowServing):
@@ -50,11 +100,21 @@ class GrpcServer(FlowServing):
     - `idempotency_store`: stores the responses of calls with a key; in memory by default.
     - `tokens`: callers must send one of them, as `authorization: Bearer TOKEN` in the metadata.
       Health checks need no token.
+    - `authenticate`: a function that takes `Credentials`, and returns the identity of the caller or
+      raises `Unauthenticated`. It may be async, and may need resources.
+    - `lock`: the path of a file that keeps the numbers of fields. It is created and updated here.
+    - `timeout`: the time limit of every call and stream; seconds, or a string such as "2min". A
+      caller can only ask for less. Without it, a call that has no deadline gets 30 seconds.
+    - `max_streams`: how many streams may be open. They do not count against the engine's limit.
+    - `keepalive`: see `KeepAlive`.
     - `drain_delay`: for how many seconds a draining server still accepts calls after its health
       checks report the shutdown.
 
-    Raises `MissingExtra` without grpcio, and `ConfigError` for a name that is invalid in gRPC.
+    Raises `MissingExtra` without grpcio, and `ConfigError` for a name that is invalid in gRPC, for
+    a damaged lock file, and for a change that the lock does not allow.
     """
+
+    _shares_port = False  # with the other processes of `holon serve --processes`
 
     def __init__(
         self,
@@ -69,6 +129,11 @@ class GrpcServer(FlowServing):
         idempotency_store: IdempotencyStore | None = None,
         tokens: Collection[str] = (),
         drain_delay: float = 0.0,
+        authenticate: Callable[..., Any] | None = None,
+        lock: str | os.PathLike[str] | None = None,
+        timeout: float | str | None = None,
+        max_streams: int = STREAMS_MAX,
+        keepalive: KeepAlive | None = None,
     ) -> None:
         try:
             from holon_actors.integrations.grpc.methods import Methods  # noqa: PLC0415  # an extra
@@ -78,13 +143,21 @@ class GrpcServer(FlowServing):
         self.port = port
         self.service = service
         self._catalog = Catalog(flows)
-        self._methods = Methods(service, self._catalog)
-        self._max_body = parse_size(max_body, "max_body")
+        self._options = [
+            ("grpc.max_receive_message_length", min(parse_size(max_body, "max_body"), _INT_MAX)),
+            ("grpc.so_reuseport", int(self._shares_port)),  # else two servers could have one port
+            *(keepalive or KeepAlive())._options(),
+        ]
+        self._timeout_s = None if timeout is None else parse_duration(timeout, "timeout")
+        check_integer("max_streams", max_streams, 1)
+        self._max_streams = max_streams
+        self._authenticator = None if authenticate is None else Authenticator(authenticate)
         self._credentials = credentials
         self._store = idempotency_store
         self._tokens = BearerTokens(tokens)
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
+        self._methods = Methods(service, self._catalog, lock)  # last, as it may write the lock
         self._engine = engine or default_engine()
         self._listener: grpc.aio.Server | None = None
         self._changing = asyncio.Lock()  # held by `start` and `stop`
@@ -95,8 +168,10 @@ class GrpcServer(FlowServing):
         """
         async with self._changing:
             check_first_start("GrpcServer", has_started=self._listener is not None)
-            _check_free(self.host, self.port)
-            await self._start_engine(served.flow for served in self._catalog)
+            if not self._shares_port:
+                _check_free(self.host, self.port)
+            checks = [] if self._authenticator is None else [self._authenticator.flow]
+            await self._start_engine([*(served.flow for served in self._catalog), *checks])
             try:
                 await self._listen()
             except BaseException:
@@ -104,6 +179,8 @@ class GrpcServer(FlowServing):
                 raise
 
     async def _listen(self) -> None:
+        from holon_actors.integrations.grpc.methods import Serving  # noqa: PLC0415  # an extra
+
         loop = asyncio.get_running_loop()
         flows = flow_server(
             self._catalog,
@@ -112,8 +189,10 @@ class GrpcServer(FlowServing):
             store=self._store,
             encoding=json_encoding,
             external=True,
+            max_streams=self._max_streams,
         )
-        server = self._listener = self._methods.server(flows, self._max_body, self._tokens)
+        serving = Serving(flows, self._authenticator, self._timeout_s)
+        server = self._listener = self._methods.server(serving, self._tokens, self._options)
         try:
             if self._credentials is None:
                 self.port = server.add_insecure_port(self.address)

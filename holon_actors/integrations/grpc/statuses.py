@@ -8,6 +8,14 @@ from google.protobuf import any_pb2, duration_pb2
 from google.rpc import code_pb2, error_details_pb2, status_pb2
 from grpc_status import rpc_status
 
+from holon_actors.errors import (
+    Conflict,
+    NotFound,
+    PermissionDenied,
+    Rejected,
+    Unauthenticated,
+    rejection_class,
+)
 from holon_actors.flows import FlowInputError
 from holon_actors.integrations.grpc.errors import (
     GrpcCallError,
@@ -15,9 +23,9 @@ from holon_actors.integrations.grpc.errors import (
     GrpcServerUnreachable,
 )
 from holon_actors.integrations.grpc.misfits import Misfit
-from holon_actors.serving import Answer, Code
+from holon_actors.serving import Answer, AuthenticationFailed, Code
 
-__all__ = ["error_of", "status_of"]
+__all__ = ["error_of", "is_schema_changed", "schema_changed", "status_of"]
 
 _DOMAIN = "holon"
 _TEXT_MAX = 1000  # bytes; the headers of an answer have room for 8 kB, and some are sent thrice
@@ -33,6 +41,15 @@ _CODES = {
     Code.KEY_IN_USE: code_pb2.ABORTED,
     Code.KEY_REUSED: code_pb2.INVALID_ARGUMENT,
 }
+_REJECTIONS = {
+    Rejected: code_pb2.INVALID_ARGUMENT,
+    Unauthenticated: code_pb2.UNAUTHENTICATED,
+    PermissionDenied: code_pb2.PERMISSION_DENIED,
+    NotFound: code_pb2.NOT_FOUND,
+    Conflict: code_pb2.FAILED_PRECONDITION,
+}
+_SCHEMA_CHANGED = "schema-changed"
+_VIOLATIONS_MAX = 8
 # What gRPC itself answers, and proxies. Nobody knows there whether the flow has run.
 _FOREIGN = {
     code_pb2.UNIMPLEMENTED: Code.NOT_FOUND,
@@ -52,22 +69,44 @@ def status_of(answer: Answer, flow: str) -> Any:
     error = answer.error
     if isinstance(error, Misfit):
         text = f"flow {flow!r} returned a value that is invalid for its response type: {error}"
-    elif answer.code is Code.FAILED:
+    elif answer.code is Code.FAILED and not isinstance(error, AuthenticationFailed):
         text = f"flow {flow!r} failed"
     else:
         text = str(error or answer.code.value)
-    status = status_pb2.Status(code=_CODES[answer.code], message=_short(text))
+    is_rejected = answer.code is Code.REJECTED
+    number = _REJECTIONS[rejection_class(error)] if is_rejected else _CODES[answer.code]
+    status = status_pb2.Status(code=number, message=_short(text))
     _add(status, error_details_pb2.ErrorInfo(reason=answer.code.value, domain=_DOMAIN))
-    if answer.code is Code.INVALID_INPUT and isinstance(error, FlowInputError):
-        violation = error_details_pb2.BadRequest.FieldViolation(
-            field=_short(error.parameter or ""), description=_short(error.reason)
-        )
-        _add(status, error_details_pb2.BadRequest(field_violations=[violation]))
+    if (is_rejected or answer.code is Code.INVALID_INPUT) and isinstance(error, FlowInputError):
+        errors = (error, *error.others)[:_VIOLATIONS_MAX]
+        room = _TEXT_MAX // len(errors)
+        violations = [
+            error_details_pb2.BadRequest.FieldViolation(
+                field=_short(each.parameter or "", room), description=_short(each.reason, room)
+            )
+            for each in errors
+        ]
+        _add(status, error_details_pb2.BadRequest(field_violations=violations))
     if answer.retry_after is not None:
         pause = duration_pb2.Duration()
         pause.FromMilliseconds(max(1, int(answer.retry_after * 1000)))
         _add(status, error_details_pb2.RetryInfo(retry_delay=pause))
     return status
+
+
+def schema_changed(flow: str) -> Any:
+    """Return the status of a call whose client has learned other messages than the server has."""
+    text = f"the messages of flow {flow!r} have changed; the call has not started"
+    status = status_pb2.Status(code=code_pb2.FAILED_PRECONDITION, message=_short(text))
+    _add(status, error_details_pb2.ErrorInfo(reason=_SCHEMA_CHANGED, domain=_DOMAIN))
+    return status
+
+
+def is_schema_changed(error: Any) -> bool:
+    """Return whether the error of a channel has that status."""
+    status, info = rpc_status.from_call(error), error_details_pb2.ErrorInfo()
+    details = () if status is None else status.details
+    return any(each.Unpack(info) and info.reason == _SCHEMA_CHANGED for each in details)
 
 
 def error_of(flow: str, error: Any) -> GrpcCallError:
@@ -84,15 +123,15 @@ def error_of(flow: str, error: Any) -> GrpcCallError:
     kind = GrpcCallTimeout if code is Code.TIMED_OUT else GrpcCallError
     if number == code_pb2.UNAVAILABLE and not is_ours:
         kind = GrpcServerUnreachable
-    return kind(f"{flow}: {error.details()}", code, retry_after)
+    return kind(f"{flow}: {error.details()}", code, retry_after, error.code().name)
 
 
-def _short(text: str) -> str:
+def _short(text: str, size: int = _TEXT_MAX) -> str:
     """Return a text that fits in headers. Half surrogate pairs cannot be encoded."""
     data = text.encode("utf-8", "replace")
-    if len(data) <= _TEXT_MAX:
+    if len(data) <= size:
         return data.decode()
-    return f"{data[:_TEXT_MAX].decode('utf-8', 'ignore')}..."
+    return f"{data[:size].decode('utf-8', 'ignore')}..."
 
 
 def _add(status: Any, detail: Any) -> None:

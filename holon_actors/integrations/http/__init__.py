@@ -1,5 +1,6 @@
 """Serve and call flows over HTTP."""
 
+from holon_actors.flows.route import Route
 from holon_actors.integrations.http.client import HttpClient
 from holon_actors.integrations.http.errors import (
     HttpCallError,
@@ -7,11 +8,15 @@ from holon_actors.integrations.http.errors import (
     HttpServerUnreachable,
 )
 from holon_actors.integrations.http.server import HttpServer
+from holon_actors.typed_values.files import FileResponse, UploadFile
 
 __all__ = [
+    "FileResponse",
     "HttpCallError",
     "HttpCallTimeout",
     "HttpClient",
     "HttpServer",
     "HttpServerUnreachable",
+    "Route",
+    "UploadFile",
 ]

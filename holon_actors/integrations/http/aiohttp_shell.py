@@ -2,85 +2,112 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from aiohttp import HttpVersion11, web
 
-from holon_actors.integrations.http.body_reading import Limits, read_within
-from holon_actors.integrations.http.messages import ContentError, Request, Response, Streamed
+from holon_actors.integrations.http.body_reading import Limits, pass_within
+from holon_actors.integrations.http.messages import ContentError, Request, Response, Streamed, Take
 
-__all__ = ["handler_of"]
+__all__ = ["Shell"]
 
 Answer = Callable[[Request], Awaitable[Response]]
 
 
-def handler_of(
-    answer: Answer, limits: Limits, *, is_routed: bool = True
-) -> Callable[[Any], Awaitable[Any]]:
-    """Return a handler for all requests of an application, or of a server without a router."""
+class Shell:
+    """Handles all requests of an application, or of a server without a router."""
 
-    async def handle(request: web.Request) -> web.StreamResponse:
-        async def read() -> bytes:
-            limits.check_size(request.content_length or 0)
-            if not is_routed and "expect" in request.headers:
-                await _ask_for_body(request)
-            return await _read(request, limits)
+    def __init__(self, answer: Answer, limits: Limits, *, is_routed: bool) -> None:
+        self._answer = answer
+        self._limits = limits
+        self._is_routed = is_routed
+        self.in_flight = 0  # requests, from their headers to the end of a streamed response
 
-        path, prefix = request.path, ""
-        if is_routed:  # below the path where it is mounted
-            below = f"/{request.match_info['path']}"
-            path, prefix = below, path.removesuffix(below)
-        response = await answer(
-            Request(
-                method=request.method,
-                path=path,
-                query="" if request.method == "POST" else request.rel_url.raw_query_string,
-                headers=request.headers,  # which finds names in any case
-                read=read,
-                peer=request.remote or "",
-                prefix=prefix,
-            )
+    async def handle(self, given: web.Request) -> web.StreamResponse:
+        """Return the response to a request."""
+        body = _Body(given, self._limits, asks=not self._is_routed)
+        url = given.rel_url
+        request = body.request = Request(
+            method=given.method,
+            path=url.path,
+            raw_path=url.raw_path,
+            query=url.raw_query_string,
+            headers=given.headers,  # which finds names in any case
+            read=body.read,
+            feed=body.feed,
+            certificate=body.certificate,
+            peer=given.remote or "",
         )
-        if not isinstance(response.body, bytes):
-            return await _stream(request, response, response.body)
+        if self._is_routed:  # below the path where it is mounted
+            below = given.match_info.route.resource
+            request.prefix = "" if below is None else below.canonical.removesuffix("/{path}")
+            request.remove_prefix(request.prefix)
+        self.in_flight += 1
+        try:
+            response = await self._answer(request)
+            if not isinstance(response.body, bytes):
+                return await _stream(given, response, response.body)
+        finally:
+            self.in_flight -= 1
+            del body.request  # they refer to each other, and would wait for the garbage collector
         made = web.Response(status=response.status, headers=response.headers, body=response.body)
         if "Connection" in response.headers:
             made.force_close()  # the header alone would leave the connection open on this side
         return made
 
-    return handle
+
+class _Body:
+    """The body of a request. With `asks`, it answers `Expect`, as a router would have."""
+
+    __slots__ = ("_asks", "_given", "_limits", "request")
+
+    def __init__(self, given: web.Request, limits: Limits, *, asks: bool) -> None:
+        self._given = given
+        self._limits = limits
+        self._asks = asks
+        self.request: Request
+
+    async def read(self) -> bytes:
+        """Return the body, and read no more than the limit."""
+        content = self._given.content
+        if content.is_eof() and content.exception() is None:  # all has come, as usual
+            body = content.read_nowait()
+            (self.request.limits or self._limits).check_size(len(body))
+            return body
+        pieces: list[bytes] = []
+        await self.feed(pieces.append)
+        return b"".join(pieces)
+
+    async def feed(self, take: Take) -> None:
+        """Pass the body to `take` as it arrives."""
+        given, limits = self._given, self.request.limits or self._limits
+        limits.check_size(given.content_length or 0)
+        expects = given.headers.get("expect", "").lower() == "100-continue"
+        if self._asks and expects and given.version == HttpVersion11:
+            await given.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            given.writer.output_size = 0  # the response has not begun
+        try:
+            await pass_within(limits, given.content.iter_any(), take)
+        except web.RequestPayloadError as error:
+            raise ContentError(f"the body is malformed: {error}") from None
+
+    def certificate(self) -> Mapping[str, Any] | None:
+        """Return the verified certificate of the client, or None."""
+        return self._given.get_extra_info("peercert") or None
 
 
 async def _stream(request: web.Request, response: Response, body: Streamed) -> web.StreamResponse:
+    streaming = web.StreamResponse(status=response.status, headers=response.headers)
     try:
-        streaming = web.StreamResponse(status=response.status, headers=response.headers)
         if "Connection" in response.headers:
             streaming.force_close()
         await streaming.prepare(request)
         async for chunk in body:
             await streaming.write(chunk)
         await streaming.write_eof()
-        return streaming
+    except ConnectionError:  # the reader has left, which is no fault of the server
+        streaming.force_close()
     finally:
         await body.aclose()
-
-
-async def _ask_for_body(request: web.Request) -> None:
-    """Answer `Expect: 100-continue`, as the router of an application does."""
-    if request.version == HttpVersion11 and request.headers["expect"].lower() == "100-continue":
-        await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        request.writer.output_size = 0  # the response has not begun
-
-
-async def _read(request: web.Request, limits: Limits) -> bytes:
-    """Return the body, and read no more than the limit."""
-    content = request.content
-    try:
-        if content.is_eof():  # all has come with the headers, as usual
-            body = content.read_nowait()
-            limits.check_size(len(body))  # it was compressed
-            return body
-        return await read_within(limits, content.iter_any())
-    except web.RequestPayloadError as error:
-        raise ContentError(f"the body is malformed: {error}") from None
+    return streaming

@@ -1,30 +1,27 @@
-"""Answers HTTP requests with flows. Knows no HTTP server: `aiohttp` and ASGI are shells around it.
-
-A flow has a path, and takes `POST`. Its input is the body, and its result is the body of the
-answer. A flow that is pure also takes `GET` with its parameters in the query.
+"""Answers HTTP requests with flows. Knows no HTTP server: `aiohttp` and ASGI are shells around
+it.
 """
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
-import inspect
 import logging
 from collections.abc import Mapping
-from dataclasses import dataclass
-from functools import lru_cache
+from contextlib import ExitStack
+from functools import partial
+from math import inf
 from typing import Any
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows.json_input import InputTypes
-from holon_actors.flows.shape import entry_of
-from holon_actors.integrations.http.content import (
-    JSON,
-    Format,
-    format_of,
-    wanted_format,
-)
+from holon_actors.flows.inputs import NamedInput
+from holon_actors.integrations.content import UNTYPED
+from holon_actors.integrations.http.binding import NO_BODY
+from holon_actors.integrations.http.bodies import is_multipart, read_files, value_of, with_digests
+from holon_actors.integrations.http.content import JSON, Format, format_of, wanted_format
+from holon_actors.integrations.http.downloads import download, from_stored, to_stored
 from holon_actors.integrations.http.events import event_stream
-from holon_actors.integrations.http.forms import read_form, read_query
+from holon_actors.integrations.http.forms import read_path, read_query
 from holon_actors.integrations.http.messages import (
     BodyTooLarge,
     BodyTooSlow,
@@ -33,190 +30,218 @@ from holon_actors.integrations.http.messages import (
     Response,
 )
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
+from holon_actors.integrations.http.routes import Endpoint, RouteTable
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
-from holon_actors.serving.catalog import ServedFlow
 from holon_actors.trace_context import TraceContext
+from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.units import parse_duration
 
-__all__ = ["FlowApp", "Route"]
+__all__ = ["FlowApp"]
 
 _KEY_MAX = 255
+_NOTHING: Mapping[str, Any] = {}
+_CLOSE = {"Connection": "close"}  # the rest of the body is not read
 
 _log = logging.getLogger("holon_actors")
 
 
-@dataclass(slots=True)
-class Route:
-    """A flow at a path, and what is known of its input."""
-
-    path: str
-    served: ServedFlow
-    types: InputTypes
-    is_named: bool  # the body is an object with the parameters
-    parameters: dict[str, Any]  # their schemas, by name
-    needs_input: bool = True  # a parameter has no default
-    left_out: Any = None  # the input of a request that has none
-
-    @classmethod
-    def to(cls, path: str, served: ServedFlow) -> Route:
-        """Return the route of a flow."""
-        body: Any = entry_of(served.flow).body
-        parameters = getattr(body, "parameters", None)
-        is_named = parameters is not None and parameters.shape == "many"
-        schema = served.flow.input_schema() or {}
-        names = () if parameters is None else parameters.inputs
-        schemas = schema.get("properties", {}) if is_named else dict.fromkeys(names, schema)
-        route = cls(path, served, InputTypes(served.flow), is_named, schemas)
-        if parameters is not None and not parameters.required:
-            route.needs_input = False
-            if is_named:
-                route.left_out = ()
-            elif names:
-                route.left_out = inspect.signature(body.function).parameters[names[0]].default
-        return route
-
-    def input_of(self, fields: dict[str, Any]) -> Any:
-        """Return the input in a query or a form. An only parameter takes the field of its name, or
-        the only field. Raises `ContentError`.
-        """
-        if self.is_named:
-            return fields
-        for name in self.parameters:
-            if name in fields:
-                return fields[name]
-            if len(fields) > 1:
-                raise ContentError(f"there are several fields, and none is called {name!r}")
-        return next(iter(fields.values()), self.left_out)
-
-    @property
-    def names(self) -> list[str] | None:
-        """The parameters in their order, or None if the input is not spread over them."""
-        return [*self.parameters] if self.is_named else None
-
-    @property
-    def methods(self) -> tuple[str, ...]:
-        """What callers may use. What a pure flow returns can be read, and kept."""
-        return ("POST", "GET", "HEAD") if self.served.flow.meta.pure else ("POST",)
-
-
 class FlowApp:
-    """Maps requests to calls of a `FlowServer`, and answers to responses."""
+    """Maps requests to calls of a `FlowServer`, and answers to responses. `timeout` limits all
+    calls and streams; without it, `timeout_max` limits what a caller asks for.
+    """
 
     def __init__(
-        self, server: FlowServer, routes: Mapping[str, Route], *, timeout_max: float
+        self, server: FlowServer, routes: RouteTable, *, timeout: float | None, timeout_max: float
     ) -> None:
         self._server = server
         self._routes = routes
+        self._timeout_s = timeout
         self._timeout_max_s = timeout_max
 
     async def answer(self, request: Request) -> Response:
         """Return the response to a request. Raises `CallerLeft` if there is nobody to read it."""
-        route = self._routes.get(request.path)
-        if route is None:
-            paths = [path.strip("/") for path in sorted(self._routes)]
+        files = None
+        try:
+            found = self._routes.find(request.method, request.path, request.raw_path)
+            if found is None:
+                return self._without_flow(request)
+            endpoint, fields = found
+            sent = request.headers.get("content-type", "")
+            reads = endpoint.binding.is_declared or request.method == "POST"
+            if reads and (endpoint.binding.uploads or is_multipart(sent)):
+                files = ExitStack()
+            reading = format_of(sent) if reads and files is None else JSON
+            if reading is None:
+                return problem(415, "the body must be application/json or application/msgpack")
+            writing = _format_for(endpoint, request.headers.get("accept", ""), reading)
+            if writing is None:
+                return problem(
+                    406, "the response can only be application/json or application/msgpack"
+                )
+            call = request.call = self._call_of(endpoint, request)
+            call.input = await _input(endpoint, request, fields, reading, files)
+            if files is not None and call.idempotency_key is not None:
+                call.key_input = await with_digests(call.input)
+            return await self._respond(endpoint, request, call, writing, files)
+        except BodyTooLarge as error:
+            return problem(413, str(error), headers=_CLOSE)
+        except BodyTooSlow as error:
+            return problem(408, str(error), headers=_CLOSE)
+        except ContentError as error:
+            return problem(400, str(error))
+        finally:
+            if files is not None:
+                files.close()
+
+    def _without_flow(self, request: Request) -> Response:
+        methods = self._routes.methods_at(request.path, request.raw_path)
+        if not methods:
+            paths = sorted({endpoint.path.strip("/") for endpoint in self._routes})
             error = FlowNotServed(request.path.strip("/"), None, paths)
             return problem(404, str(error), kind=Code.NOT_FOUND.value)
-        methods = route.methods
+        allowed = {"Allow": ", ".join((*methods, "OPTIONS"))}
         if request.method == "OPTIONS":
-            return Response(status=204, headers={"Allow": ", ".join((*methods, "OPTIONS"))})
-        if request.method not in methods:
-            allowed = {"Allow": ", ".join((*methods, "OPTIONS"))}
-            text = f"{request.path} accepts {' and '.join(methods)}, not {request.method}"
-            return problem(405, text, headers=allowed)
-        return await self._call(route, request)
+            return Response(status=204, headers=allowed)
+        text = f"{request.path} accepts {' and '.join(methods)}, not {request.method}"
+        return problem(405, text, headers=allowed)
 
-    async def _call(self, route: Route, request: Request) -> Response:
-        sent = request.headers.get("content-type", "")
-        reading = JSON if request.method != "POST" or _is_form(sent) else format_of(sent)
-        if reading is None:
-            return problem(415, "the body must be application/json or application/msgpack")
-        accept = request.headers.get("accept", "")
-        writing = wanted_format(accept, reading)
-        streams = route.served.streams
-        if writing is None and not ((streams and "event-stream" in accept) or "ndjson" in accept):
-            return problem(406, "the response can only be application/json or application/msgpack")
-        try:
-            value = await self._input(route, request, reading)
-            call = self._call_of(route, request, value)
-        except BodyTooLarge as error:
-            return problem(413, str(error), headers={"Connection": "close"})
-        except BodyTooSlow as error:
-            return problem(408, str(error), headers={"Connection": "close"})
-        except (ContentError, ConfigError) as error:
-            return problem(400, str(error))
-        if streams:
-            response = await event_stream(self._server, call, accept, route.names)
-            if request.method == "HEAD" and not isinstance(response.body, bytes):
-                await response.body.aclose()
-                response.body = b""
-            return response
-        answer = await self._server.answer(call)
-        if answer.code is not Code.OK:
-            key = call.idempotency_key
-            return problem_of(answer, route.served.name, sent=value, names=route.names, key=key)
-        return self._result(route, request, answer, writing or JSON)
-
-    async def _input(self, route: Route, request: Request, reading: Format) -> Any:
-        if request.method == "POST":
-            body = await request.read()
-            sent = request.headers.get("content-type", "")
-            if _is_form(sent):
-                return route.input_of(read_form(sent, body, route.parameters))
-            value = reading.read(body, route.types.exact) if body else route.left_out
+    def _call_of(self, endpoint: Endpoint, request: Request) -> Call:
+        """Return the call, without its input. Raises `ContentError`."""
+        headers, served = request.headers, endpoint.served
+        call = Call(flow=served.name, version=served.version)
+        call.caller, call.origin = request.caller, request.origin()
+        limit_s = self._timeout_s if endpoint.timeout_s is None else endpoint.timeout_s
+        asked = headers.get("request-timeout")
+        if asked is not None:
+            call.timeout = min(_seconds(asked), self._timeout_max_s if limit_s is None else limit_s)
         else:
-            value = route.input_of(read_query(request.query, route.parameters))
-        return route.types.fit(value).value if route.types.exact else value
-
-    def _call_of(self, route: Route, request: Request, value: Any) -> Call:
-        headers = request.headers
-        timeout = headers.get("request-timeout")
+            call.timeout = inf if limit_s is None and served.streams else limit_s
         key = headers.get("idempotency-key")
         if key is not None:
-            key = key.strip().removeprefix('"').removesuffix('"')
+            key = call.idempotency_key = key.strip().removeprefix('"').removesuffix('"')
             if not (0 < len(key) <= _KEY_MAX and key.isprintable()):
-                raise ConfigError(f"Idempotency-Key must have 1 to {_KEY_MAX} printable characters")
-        return Call(
-            flow=route.served.name,
-            version=route.served.version,
-            input=value,
-            timeout=None if timeout is None else min(_seconds(timeout), self._timeout_max_s),
-            idempotency_key=key,
-            trace=TraceContext.from_headers(headers),
-            baggage=headers.get("baggage", ""),
-        )
+                raise ContentError(
+                    f"Idempotency-Key must have 1 to {_KEY_MAX} printable characters"
+                )
+        if "traceparent" in headers or "baggage" in headers:
+            call.trace = TraceContext.from_headers(call.origin.headers)
+            call.baggage = call.origin.headers.get("baggage", "")
+        return call
 
-    @staticmethod
-    def _result(route: Route, request: Request, answer: Answer, writing: Format) -> Response:
+    async def _respond(
+        self,
+        endpoint: Endpoint,
+        request: Request,
+        call: Call,
+        writing: Format,
+        files: ExitStack | None,
+    ) -> Response:
+        """Run the call. What goes on after the response has begun takes the files with it."""
+        if endpoint.served.streams:
+            failed = partial(_problem, endpoint, request, call)
+            owned = None if files is None else files.pop_all()
+            return await event_stream(self._server, call, endpoint, request, failed, owned)
+        if call.idempotency_key is None:
+            answer, results = await self._server.answer(call), endpoint.results
+        else:
+            call.convert = partial(_to_store, endpoint)
+            running = self._server.detach(call)
+            if files is not None:
+                owned = files.pop_all()
+                running.add_done_callback(lambda _: owned.close())
+            answer, results = await asyncio.shield(running), UNTYPED
+        if answer.code is not Code.OK:
+            return _problem(endpoint, request, call, answer)
+        if endpoint.status in (204, 205):
+            return Response(status=endpoint.status)
+        value = answer.value if call.idempotency_key is None else from_stored(answer.value)
         try:
-            body = writing.write(answer.value)
+            if isinstance(value, FileResponse):
+                return await download(value, request, endpoint.status)
+            body = writing.write(results, value)
         except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
-            name, instance = route.served.name, new_instance()
-            _log.error("flow %r: %s (%s)", name, error, instance)
-            return problem(
-                500,
-                f"flow {name!r} returned a value that is not JSON serializable",
-                instance=instance,
-            )
+            return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}
-        if route.served.flow.meta.pure:
+        if endpoint.served.flow.meta.pure:
             tag = headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
             headers["Vary"] = "Accept"
-            if request.method != "POST" and _is_known(tag, request.headers):
+            if request.method in ("GET", "HEAD") and _is_known(tag, request.headers):
                 return Response(status=304, headers=headers)
-        return Response(status=200, headers=headers, body=body)
+        return Response(status=endpoint.status, headers=headers, body=body)
 
 
-@lru_cache(maxsize=64)
-def _is_form(content_type: str) -> bool:
-    return content_type.lower().startswith("multipart/form-data")
+async def _input(
+    endpoint: Endpoint,
+    request: Request,
+    fields: Mapping[str, str],
+    reading: Format,
+    files: ExitStack | None,
+) -> Any:
+    binding = endpoint.binding
+    query = read_query(request.query, binding.schemas) if request.query else _NOTHING
+    if not binding.is_declared and request.method != "POST":
+        return binding.input_of_query(query)
+    request.limits = endpoint.limits
+    if files is None:
+        sent = request.headers.get("content-type", "")
+        body = value_of(await request.read(), sent, reading, binding)
+    else:
+        body = await read_files(request, binding, files)
+    if body is not NO_BODY and request.method in ("GET", "HEAD"):
+        raise ContentError("a GET request has no body: put its fields in the query")
+    return binding.input_of(read_path(fields, binding.schemas) if fields else fields, query, body)
+
+
+def _format_for(endpoint: Endpoint, accept: str, reading: Format) -> Format | None:
+    """Return the format of the response, or None if the caller accepts none."""
+    writing = wanted_format(accept, reading)
+    if writing is not None:
+        return writing
+    has_own = (endpoint.served.streams and "event-stream" in accept) or endpoint.sends_files
+    return JSON if has_own or "ndjson" in accept else None
+
+
+def _to_store(endpoint: Endpoint, value: Any) -> Any:
+    return to_stored(value) if isinstance(value, FileResponse) else endpoint.results.values(value)
+
+
+def _problem(endpoint: Endpoint, request: Request, call: Call, answer: Answer) -> Response:
+    binding = endpoint.binding
+    has_names = binding.is_named or isinstance(call.input, NamedInput)
+    names = [*binding.hints] if has_names else None
+    sent, whole = call.input, binding.whole if has_names else None
+    if binding.is_declared and not has_names and (binding.in_path or request.method == "GET"):
+        names = [*binding.parameters.inputs]  # the only parameter is not in the body
+        sent = dict.fromkeys(names, call.input)
+    return problem_of(
+        answer,
+        endpoint.served.name,
+        sent=sent,
+        names=names,
+        whole=whole,
+        key=call.idempotency_key,
+        trace_id=request.trace_id(),
+    )
+
+
+def _unsendable(endpoint: Endpoint, request: Request, value: Any, error: Exception) -> Response:
+    name, instance = endpoint.served.name, new_instance()
+    _log.error("flow %r: %s (%s, trace %s)", name, error, instance, request.trace_id())
+    what = "a value that is not JSON serializable"
+    if isinstance(value, FileResponse):
+        what = "a file that cannot be read"
+    return problem(500, f"flow {name!r} returned {what}", instance=instance)
 
 
 def _seconds(text: str) -> float:
     """Return the seconds of a `Request-Timeout`: "2s", "300ms" or a plain number."""
     try:
-        return parse_duration(float(text), "Request-Timeout")
-    except ValueError:
-        return parse_duration(text, "Request-Timeout")
+        try:
+            return parse_duration(float(text), "Request-Timeout")
+        except ValueError:
+            return parse_duration(text, "Request-Timeout")
+    except ConfigError as error:
+        raise ContentError(str(error)) from None
 
 
 def _is_known(tag: str, headers: Mapping[str, str]) -> bool:

@@ -6,9 +6,17 @@ import asyncio
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
+from urllib.parse import unquote
 
-from holon_actors.integrations.http.body_reading import Limits, read_within
-from holon_actors.integrations.http.messages import CallerLeft, ContentError, Request, Response
+from holon_actors.integrations.http.body_reading import Limits, pass_within
+from holon_actors.integrations.http.messages import (
+    CallerLeft,
+    ContentError,
+    Request,
+    Response,
+    Take,
+)
+from holon_actors.util.headers import joined
 
 __all__ = ["asgi_app"]
 
@@ -56,27 +64,32 @@ class _Exchange:
         self._receive = receive
         self._send = send
         self._limits = limits
-        self._headers: dict[str, str] = {}
-        for name, value in scope["headers"]:  # of several with a name the first counts
-            text = value.decode("utf-8", "surrogateescape")
-            self._headers.setdefault(name.decode("latin-1").lower(), text)
+        self._headers = joined(
+            (name.decode("latin-1"), value.decode("utf-8", "surrogateescape"))
+            for name, value in scope["headers"]
+        )
         self._is_read = asyncio.Event()  # from then on there is no message but the caller's leaving
 
     async def run(self, answer: Answer) -> None:
         """Answer the request."""
         scope = self._scope
         root = scope.get("root_path", "")
-        request = Request(
+        request = self._request = Request(
             method=scope["method"],
-            path=scope["path"].removeprefix(root) or "/",
+            path=scope["path"],
+            raw_path=_raw_path_of(scope),
             query=scope.get("query_string", b"").decode("latin-1"),
             headers=self._headers,
             read=self._read,
+            feed=self._feed,
             peer=(scope.get("client") or ("",))[0],
             prefix=root,
         )
-        if request.method != "POST":
-            self._is_read.set()  # nobody reads a body
+        if root and f"{request.path}/".startswith(f"{root.rstrip('/')}/"):
+            request.remove_prefix(root.rstrip("/"))
+        self._has_no_body = request.method in ("GET", "HEAD", "OPTIONS")
+        if self._has_no_body:
+            self._is_read.set()
         loop = asyncio.get_running_loop()
         answering = loop.create_task(self._answer(request, answer))
         leaving = loop.create_task(self._left(answering))
@@ -91,12 +104,22 @@ class _Exchange:
             leaving.cancel()
 
     async def _read(self) -> bytes:
-        self._limits.check_size(_length_of(self._headers))
-        body = await read_within(self._limits, self._chunks())
-        self._is_read.set()
+        pieces: list[bytes] = []
+        await self._feed(pieces.append)
+        return b"".join(pieces)
+
+    async def _feed(self, take: Take) -> None:
+        if self._has_no_body:
+            return
+        limits = self._request.limits or self._limits
+        limits.check_size(_length_of(self._headers))
         if self._headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
-            return _unpacked(body, self._limits)
-        return body
+            packed: list[bytes] = []
+            await pass_within(limits, self._chunks(), packed.append)
+            take(_unpacked(b"".join(packed), limits))
+        else:
+            await pass_within(limits, self._chunks(), take)
+        self._is_read.set()
 
     async def _chunks(self) -> AsyncIterator[bytes]:
         """Yield the parts of the body, as they come."""
@@ -131,6 +154,8 @@ class _Exchange:
             async for chunk in body:
                 await self._send({"type": "http.response.body", "body": chunk, "more_body": True})
             await self._send({"type": "http.response.body", "body": b""})
+        except ConnectionError:  # the reader has left, which is no fault of the server
+            pass
         finally:
             await body.aclose()
 
@@ -145,6 +170,12 @@ class _Exchange:
             headers.append((b"content-length", str(length).encode()))
         start = {"type": "http.response.start", "status": response.status, "headers": headers}
         await self._send(start)
+
+
+def _raw_path_of(scope: dict[str, Any]) -> str:
+    """Return the path as it was sent, or nothing if a middleware has changed the decoded one."""
+    raw = (scope.get("raw_path") or b"").partition(b"?")[0].decode("utf-8", "replace")
+    return raw if unquote(raw) == scope["path"] else ""
 
 
 def _unpacked(body: bytes, limits: Limits) -> bytes:

@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 
-from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow
+from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, Take
 
-__all__ = ["Limits", "read_within"]
+__all__ = ["Limits", "pass_within"]
 
 
 class Limits:
@@ -32,17 +32,16 @@ class Limits:
         return began + self.wait_s + size / self.rate_min
 
 
-async def read_within(limits: Limits, chunks: AsyncIterator[bytes]) -> bytes:
-    """Return the whole body. Raises `BodyTooLarge` and `BodyTooSlow`."""
+async def pass_within(limits: Limits, chunks: AsyncIterator[bytes], take: Take) -> None:
+    """Pass each piece of a body to `take`. Raises `BodyTooLarge` and `BodyTooSlow`."""
     began = asyncio.get_running_loop().time()
-    found, size = [], 0
+    size = 0
     try:
         async with asyncio.timeout_at(limits.ends_at(began, 0)) as limit:
             async for chunk in chunks:
                 size += len(chunk)
                 limits.check_size(size)
-                found.append(chunk)
+                take(chunk)
                 limit.reschedule(limits.ends_at(began, size))
     except TimeoutError:
         raise BodyTooSlow(f"the body arrived too slowly: {size} bytes so far") from None
-    return b"".join(found)

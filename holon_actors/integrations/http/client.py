@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
+from errno import ECONNREFUSED
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.http.errors import (
     HttpCallError,
@@ -20,7 +22,7 @@ from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.served_values import served_json
+from holon_actors.typed_values.served_values import served_json, served_plain
 
 if TYPE_CHECKING:
     import ssl
@@ -50,8 +52,14 @@ class _Request:
         *,
         accept: str | None = None,
     ) -> None:
-        self.path = path
-        self.body = served_json(data).encode()
+        method, _, rest = path.partition(" ")
+        self.method, self.path = (method, rest) if method in METHODS else ("POST", path)
+        self.query: list[tuple[str, str]] = []
+        self.body: bytes | None = None
+        if self.method in ("GET", "DELETE"):
+            self.query = _query_of(data)
+        elif data is not None or method not in METHODS:
+            self.body = served_json(data).encode()
         self.timeout_s = timeout_s
         self.ends_at = asyncio.get_running_loop().time() + timeout_s
         self.key = key
@@ -63,12 +71,25 @@ class _Request:
         return max(0.0, self.ends_at - asyncio.get_running_loop().time())
 
 
+def _query_of(data: Any) -> list[tuple[str, str]]:
+    if not isinstance(data, Mapping | None):
+        raise ConfigError("the input of a GET or DELETE request must be a dict of its query fields")
+    values = served_plain(data or {}).items()
+    return [
+        (name, each if isinstance(each, str) else json.dumps(each))
+        for name, value in values
+        for each in (value if isinstance(value, list) else [value])
+        if each is not None
+    ]
+
+
 class HttpClient(ClosedByBlock):
     """Calls the flows of an HTTP server.
 
-    The client retries a call that the server has not started, until the call times out. It also
-    retries a call whose connection broke, if the call has an idempotency key: the flow still runs
-    only once. Use the client in `async with`, or call `close` when you are done.
+    The client retries a call that the server has not started, or whose connection was refused,
+    until the call times out. It also retries a call whose connection broke, if the call has an
+    idempotency key: the flow still runs only once. Use the client in `async with`, or call `close`
+    when you are done.
 
     `headers` are sent with each call. `tls` is an `ssl.SSLContext`, for a private certificate
     authority or a client certificate.
@@ -107,16 +128,19 @@ class HttpClient(ClosedByBlock):
         idempotency_key: str | None = None,
         again: bool = True,
     ) -> Any:
-        """Return the result of a flow. With `again=False` the call is never retried.
+        """Return the result of a flow, or the bytes of a file. With `again=False` the call is never
+        retried. `path` may begin with a method, as in "GET /documents/7". For GET and DELETE,
+        `data` is a dict of query fields.
 
         Raises `HttpCallError`, `HttpCallTimeout` and `HttpServerUnreachable`.
         """
 
         async def read(response: aiohttp.ClientResponse) -> Any:
             async with response:
-                return _value_of(
-                    path, response.status, response.content_type, await response.read()
-                )
+                content = await response.read()
+            if "Content-Disposition" in response.headers:  # a `FileResponse`
+                return content
+            return _value_of(path, response.status, response.content_type, content)
 
         request = _Request(path, data, timeout, idempotency_key, again)
         return await self._answered(request, read)
@@ -164,15 +188,16 @@ class HttpClient(ClosedByBlock):
         while True:
             try:
                 async with self._within(request):
-                    with hop(f"POST {request.path}", {"server": self._url}):
+                    with hop(f"{request.method} {request.path}", {"server": self._url}):
                         return await read(await self._attempt(request))
             except HttpCallError as error:
                 pause_s = error.retry_after or _PAUSE_S
                 if not request.again or error.code not in _AGAIN or request.left_s <= pause_s:
                     raise
-            except HttpServerUnreachable:
+            except HttpServerUnreachable as error:
                 pause_s = _PAUSE_S
-                if not request.again or request.key is None or request.left_s <= pause_s:
+                is_safe = request.key is not None or _was_refused(error)
+                if not request.again or not is_safe or request.left_s <= 2 * pause_s:
                     raise
             await asyncio.sleep(pause_s)
 
@@ -206,7 +231,13 @@ class HttpClient(ClosedByBlock):
         if trace is not None:
             headers |= trace.headers()
         path = request.path
-        response = await self._opened().post(self._url_of(path), data=request.body, headers=headers)
+        response = await self._opened().request(
+            request.method,
+            self._url_of(path),
+            params=request.query,
+            data=request.body,
+            headers=headers,
+        )
         if response.ok:
             return response
         async with response:
@@ -223,6 +254,12 @@ class HttpClient(ClosedByBlock):
         """Close the connections."""
         if self._session is not None:
             await self._session.close()
+
+
+def _was_refused(error: HttpServerUnreachable) -> bool:
+    """Return whether no connection was made, so that nothing was sent."""
+    cause = getattr(error.__cause__, "os_error", None)
+    return getattr(cause, "errno", 0) == ECONNREFUSED
 
 
 def _value_of(path: str, status: int, kind: str, content: bytes) -> Any:

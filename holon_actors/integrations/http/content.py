@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
-from holon_actors.integrations.content import BYTES, JSON, MSGPACK, Format, plain_json
+from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format, plain_json
 
 __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_format"]
 
@@ -65,5 +65,7 @@ def text_value(text: str, schema: Mapping[str, Any]) -> Any:
         return text
     try:
         return plain_json(text)
+    except ContentError:
+        raise
     except (ValueError, RecursionError):
         return text

@@ -1,70 +1,93 @@
-"""A page that shows the flows of a server, and lets people try them. It loads nothing from
-elsewhere.
+"""`/docs`: Swagger UI, from the package `swagger-ui-py`. It loads nothing from elsewhere.
+
+The page and its files say nothing about the flows, so they need no token. If `/openapi.json` does,
+the page shows only the button that asks for one, and loads the document with it.
 """
 
 from __future__ import annotations
 
-import json
+import base64
+import hashlib
+from functools import cache
 from html import escape
-from typing import Any
-from urllib.parse import quote
+from importlib.util import find_spec
+from pathlib import Path
 
-__all__ = ["POLICY", "docs_page"]
+from holon_actors.errors import MissingExtra
+from holon_actors.integrations.http.messages import Response
 
+__all__ = ["DOCS_PATHS", "docs_response"]
+
+_FILES = {
+    "/docs/swagger-ui-bundle.js": "text/javascript; charset=utf-8",
+    "/docs/swagger-ui.css": "text/css; charset=utf-8",
+}
+DOCS_PATHS = frozenset({"/docs", *_FILES})
+
+_SCRIPT = """
+const locked = {
+  openapi: '3.1.0',
+  info: {title: document.title, version: '', description: 'Click **Authorize** to enter a token.'},
+  paths: {},
+  components: {securitySchemes: {token: {type: 'http', scheme: 'bearer'}}},
+};
+async function load(token) {
+  const headers = token ? {Authorization: `Bearer ${token}`} : {};
+  const response = await fetch('openapi.json', {headers});
+  if (response.ok) return response.json();
+  if (token) locked.info.description = `The token was rejected with ${response.status}.`;
+  return locked;
+}
+const reloadWithToken = () => ({statePlugins: {auth: {wrapActions: {
+  authorize: (authorize, system) => given => {
+    authorize(given);
+    load(given.token.value).then(spec => system.specActions.updateSpec(JSON.stringify(spec)));
+  },
+}}}});
+load().then(spec => SwaggerUIBundle({
+  spec, dom_id: '#docs', validatorUrl: null, plugins: spec === locked ? [reloadWithToken] : [],
+}));
+"""
+_HASH = base64.b64encode(hashlib.sha256(_SCRIPT.encode()).digest()).decode()
 # Browsers load nothing from elsewhere, whatever the names and descriptions of flows have in them.
-POLICY = (
-    "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self';"
-    " img-src data:; base-uri 'none'; form-action 'none'"
+_POLICY = (
+    f"default-src 'none'; style-src 'self' 'unsafe-inline'; script-src 'self' 'sha256-{_HASH}';"
+    " connect-src 'self'; img-src data: blob:; base-uri 'none'; form-action 'none';"
+    " frame-ancestors 'self'"
 )
 
-_STYLE = """
-:root{color-scheme:light dark;font:16px/1.5 system-ui,sans-serif}
-body{max-width:60rem;margin:2rem auto;padding:0 1rem}
-section{border:1px solid #8886;border-radius:.5rem;padding:1rem;margin:1rem 0}
-code,pre,textarea{font:14px/1.4 ui-monospace,monospace}
-textarea{width:100%;box-sizing:border-box;min-height:5rem}
-pre{white-space:pre-wrap;overflow-wrap:anywhere}
-h2{margin:0;font-size:1.1rem}
-"""
-_SCRIPT = """
-for (const form of document.forms) form.addEventListener('submit', async event => {
-  event.preventDefault();
-  const out = form.querySelector('output');
-  const answer = await fetch(form.dataset.path, {method: 'POST', body: form.body.value,
-    headers: {'Content-Type': 'application/json'}});
-  out.textContent = answer.status + '\\n' + await answer.text();
-});
-"""
 
-
-def docs_page(title: str, document: dict[str, Any]) -> str:
-    """Return the page as HTML."""
-    sections = "".join(_section(path, each["post"]) for path, each in document["paths"].items())
-    sections += "".join(_type(*each) for each in document["components"]["schemas"].items())
-    return (
+def docs_response(path: str, title: str) -> Response:
+    """Return the page, or one of its files."""
+    if path in _FILES:
+        content = _file(path.rpartition("/")[2])
+        headers = {"Content-Type": _FILES[path], "Cache-Control": "max-age=3600"}
+        return Response(status=200 if content else 404, headers=headers, body=content)
+    if _file("swagger-ui.css"):
+        body = (
+            '<link rel="stylesheet" href="docs/swagger-ui.css"><main id="docs"></main>'
+            f'<script src="docs/swagger-ui-bundle.js"></script><script>{_SCRIPT}</script>'
+        )
+    else:
+        missing = escape(str(MissingExtra("http", "This page")))
+        body = f'<p>{missing}</p><p><a href="openapi.json">OpenAPI</a></p>'
+    page = (
         f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title>'
-        f'<meta name="viewport" content="width=device-width">'
-        f'<link rel="icon" href="data:,"><style>{_STYLE}</style>'
-        f'<h1>{escape(title)}</h1><p><a href="openapi.json">OpenAPI</a></p>{sections}'
-        f"<script>{_SCRIPT}</script></html>"
+        f'<meta name="viewport" content="width=device-width"><link rel="icon" href="data:,">{body}'
     )
+    headers = {"Content-Type": "text/html; charset=utf-8", "Content-Security-Policy": _POLICY}
+    return Response(status=200, headers=headers, body=page.encode("utf-8", "replace"))
 
 
-def _section(path: str, operation: dict[str, Any]) -> str:
-    schema = operation["requestBody"]["content"]["application/json"]["schema"]
-    label = f"input of {path}"
-    return (
-        f"<section><h2><code>POST {escape(path)}</code></h2><p>{escape(operation['description'])}"
-        f"</p><details><summary>Input</summary><pre>{escape(json.dumps(schema, indent=2))}</pre>"
-        f'</details><form data-path="./{quote(path.lstrip("/"))}"><textarea name="body"'
-        f' aria-label="{escape(label)}"></textarea><button>Call</button><pre><output></output>'
-        "</pre></form></section>"
-    )
-
-
-def _type(name: str, schema: dict[str, Any]) -> str:
-    """Return a type that inputs or results refer to."""
-    return (
-        f"<details><summary><code>#/components/schemas/{escape(name)}</code></summary>"
-        f"<pre>{escape(json.dumps(schema, indent=2))}</pre></details>"
-    )
+@cache
+def _file(name: str) -> bytes:
+    """Return a file of the package, which is not imported, or nothing if it is not installed."""
+    spec = find_spec("swagger_ui")
+    try:
+        return (
+            b""
+            if spec is None
+            else Path(str(spec.origin), "../static", name).resolve().read_bytes()
+        )
+    except OSError:
+        return b""

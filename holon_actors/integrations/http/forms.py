@@ -1,33 +1,54 @@
-"""Reads what browsers send: queries, and forms with files (RFC 7578), as also `curl -F` sends them.
-
-The parser of `email` is not used, as it takes files apart that are messages themselves.
-"""
+"""Reads what browsers send: queries, forms, and forms with files (RFC 7578), as `curl -F` does."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import ExitStack
 from typing import Any
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, unquote
+
+from python_multipart import MultipartParser
 
 from holon_actors.integrations.http.content import text_value
 from holon_actors.integrations.http.messages import ContentError
+from holon_actors.typed_values.files import BINARY, UploadFile
 
-__all__ = ["read_form", "read_query"]
+__all__ = [
+    "FormFields",
+    "MultipartForm",
+    "filename_in",
+    "looks_like_form",
+    "read_path",
+    "read_query",
+    "resolved",
+]
 
 _FIELDS_MAX = 1_000
+_HEAD_MAX = 16_384  # bytes in the headers of one part
 _KEEP_BYTES = "surrogateescape"  # what is no UTF-8, until the type of its parameter is known
 _BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
-_DISPOSITION = re.compile(rb"^content-disposition:\s*form-data(.*)$", re.IGNORECASE | re.MULTILINE)
 _PARAMETER = re.compile(
-    rb';\s*(name|filename)\*?=(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))', re.IGNORECASE
+    r';\s*(name|filename\*?)\s*=\s*(?:"((?:\\"(?!\s*(?:;|$))|[^"])*)"|([^\s;"]+))', re.IGNORECASE
 )
+_FORM_START = re.compile(rb'[^\s={\["]{1,500}=')
 
 Schemas = Mapping[str, Mapping[str, Any]]
 
 
-def read_query(query: str, schemas: Schemas) -> dict[str, Any]:
-    """Return the parameters in a query."""
+class FormFields(dict[str, Any]):
+    """The fields of a form, by name."""
+
+    __slots__ = ()
+
+
+def looks_like_form(body: bytes) -> bool:
+    """Return whether a body begins with `name=`. `curl -d` declares JSON as a form, too."""
+    return _FORM_START.match(body) is not None
+
+
+def read_query(query: str, schemas: Schemas) -> FormFields:
+    """Return the fields in a query, or in a form that is written like one."""
     try:
         found = parse_qsl(
             query, keep_blank_values=True, errors=_KEEP_BYTES, max_num_fields=_FIELDS_MAX
@@ -37,51 +58,181 @@ def read_query(query: str, schemas: Schemas) -> dict[str, Any]:
     return _by_name(found, schemas)
 
 
-def read_form(content_type: str, body: bytes, schemas: Schemas) -> dict[str, Any]:
-    """Return the fields of a `multipart/form-data` body by name. Files are bytes."""
-    named = _BOUNDARY.search(content_type)
-    if named is None:
-        raise ContentError("the form is malformed: its Content-Type has no boundary")
-    line = b"\r\n--" + (named[1] or named[2]).encode("latin-1", "replace")
-    _, *parts = (b"\r\n" + body).split(line, _FIELDS_MAX + 2)
-    if not parts or not parts[-1].startswith(b"--"):
-        raise ContentError("the form is incomplete, or has too many fields")
-    return _by_name([_field(part, number) for number, part in enumerate(parts[:-1])], schemas)
+def read_path(fields: Mapping[str, str], schemas: Schemas) -> dict[str, Any]:
+    """Return the values of the fields in a path. One without a declared type stays a string."""
+    found: dict[str, Any] = {}
+    for name, text in fields.items():
+        schema = schemas.get(name)
+        found[name] = (
+            text_value(text, resolved(schema, schema.get("$defs", {}))) if schema else text
+        )
+    return found
 
 
-def _field(part: bytes, number: int) -> tuple[str, str | bytes]:
-    """Return the name and the content of a part."""
-    head, _, content = part.partition(b"\r\n\r\n")
-    disposition = _DISPOSITION.search(head)
-    said = {
-        each[1].lower(): each[2] if each[2] is not None else each[3]
-        for each in _PARAMETER.finditer(b"" if disposition is None else disposition[1])
-    }
-    if b"name" not in said:
-        raise ContentError(f"field {number} of the form has no name")
-    # Browsers send a quotation mark in a name as %22, and nothing else in this way.
-    name = said[b"name"].decode("utf-8", "replace").replace("%22", '"')
-    return name, content if b"filename" in said else content.decode("utf-8", _KEEP_BYTES)
-
-
-def _by_name(found: Iterable[tuple[str, str | bytes]], schemas: Schemas) -> dict[str, Any]:
-    """Return the values by name. A name that comes several times has a list, and so has one whose
-    parameter is a list.
+class MultipartForm:
+    """Takes a `multipart/form-data` body piece by piece. The parts with a name in `uploads` become
+    `UploadFile`s, which `files` closes. Other files are bytes. All methods raise `ContentError`.
     """
-    items = {name: _schema_of_items(schema) for name, schema in schemas.items()}
+
+    def __init__(self, content_type: str, uploads: Collection[str], files: ExitStack) -> None:
+        named = _BOUNDARY.search(content_type)
+        if named is None:
+            raise ContentError("the form is malformed: its Content-Type has no boundary")
+        self._uploads = uploads
+        self._files = files
+        self._found: list[tuple[str, Any]] = []
+        self._head = bytearray()
+        self._name = ""
+        self._filename: str | None = None
+        self._content: UploadFile | bytearray = bytearray()
+        self._is_complete = False
+        boundary = (named[1] or named[2]).encode("latin-1", "replace")
+        self._start: bytes | None = b"--" + boundary  # until a preamble before it has passed
+        self._preamble = b""
+        callbacks: Any = {
+            "on_header_field": self._on_head,
+            "on_header_value": self._on_value,
+            "on_header_end": self._on_header_end,
+            "on_headers_finished": self._on_content_begin,
+            "on_part_data": self._on_content,
+            "on_part_end": self._on_content_end,
+            "on_end": self._on_end,
+        }
+        self._is_in_value = False
+        self._parser = MultipartParser(boundary, callbacks)
+
+    def take(self, chunk: bytes) -> None:
+        """Parse the next piece of the body."""
+        if self._start is not None:
+            chunk = self._preamble + chunk
+            at = chunk.find(self._start)
+            if at < 0:
+                self._preamble = chunk[-len(self._start) :]
+                return
+            chunk, self._start = chunk[at:], None
+        try:
+            if not self._is_complete:
+                self._parser.write(chunk)
+        except ContentError:
+            raise
+        except ValueError as error:
+            if not self._is_complete:  # else it is in the text behind the form
+                raise ContentError(f"the form is malformed: {error}") from None
+
+    def fields(self, schemas: Schemas) -> FormFields:
+        """Return the fields, once the whole body has been taken."""
+        if not self._is_complete:
+            raise ContentError("the form is incomplete")
+        return _by_name(self._found, schemas)
+
+    def _on_head(self, data: bytes, start: int, end: int) -> None:
+        self._head += data[start:end]
+        if len(self._head) > _HEAD_MAX:
+            raise ContentError(f"field {len(self._found)} of the form has too many headers")
+
+    def _on_value(self, data: bytes, start: int, end: int) -> None:
+        if not self._is_in_value:
+            self._head += b":"
+            self._is_in_value = True
+        self._on_head(data, start, end)
+
+    def _on_header_end(self) -> None:
+        self._head += b"\r\n"
+        self._is_in_value = False
+
+    def _on_content_begin(self) -> None:
+        if len(self._found) >= _FIELDS_MAX:
+            raise ContentError("the form has too many fields")
+        lines = (line.partition(":") for line in self._head.decode(errors="replace").split("\r\n"))
+        headers = {name.strip().lower(): value.strip() for name, _, value in lines}
+        self._head.clear()
+        disposition = headers.get("content-disposition", "")
+        name = _parameters_in(disposition).get("name")
+        if name is None:
+            raise ContentError(f"field {len(self._found)} of the form has no name")
+        self._name, self._filename = name, filename_in(disposition)
+        self._content = bytearray()
+        if name in self._uploads:
+            kind = headers.get("content-type") or BINARY
+            self._content = UploadFile(filename=self._filename or "", content_type=kind)
+            self._files.callback(self._content.close)
+
+    def _on_content(self, data: bytes, start: int, end: int) -> None:
+        if isinstance(self._content, UploadFile):
+            self._content._append(data[start:end])
+        else:
+            self._content += data[start:end]
+
+    def _on_content_end(self) -> None:
+        content = self._content
+        value: UploadFile | bytes | str | None
+        if isinstance(content, UploadFile):
+            content.file.seek(0)
+            value, is_empty = content, not content.size
+        elif self._filename is None:
+            value, is_empty = content.decode("utf-8", _KEEP_BYTES), False
+        else:
+            value, is_empty = bytes(content), not content
+        # A browser sends a file without a name and without content if none was chosen.
+        self._found.append((self._name, None if is_empty and not self._filename else value))
+
+    def _on_end(self) -> None:
+        self._is_complete = True
+
+
+def _parameters_in(disposition: str) -> dict[str, str]:
+    found = {}
+    for each in _PARAMETER.finditer(disposition):
+        text = each[3] if each[2] is None else each[2].replace('\\"', '"')
+        # Browsers send these three characters in this way, and no other.
+        found[each[1].lower()] = text.replace("%22", '"').replace("%0D", "").replace("%0A", "")
+    return found
+
+
+def filename_in(disposition: str) -> str | None:
+    """Return the name of the file in a `Content-Disposition` header, or None."""
+    found = _parameters_in(disposition)
+    if "filename*" in found:
+        charset, _, text = found["filename*"].partition("'")
+        encoding = "latin-1" if charset.lower() == "iso-8859-1" else "utf-8"
+        return unquote(text.partition("'")[2], encoding, "replace")
+    return found.get("filename")
+
+
+def _by_name(found: Iterable[tuple[str, Any]], schemas: Schemas) -> FormFields:
+    """Return the values by name. A name that comes several times has a list, and so has one whose
+    parameter is a list. A blank field is left out, unless its parameter takes any string.
+    """
     lists: dict[str, list[Any]] = {}
+    items: dict[str, Mapping[str, Any] | None] = {}
     for sent_name, sent in found:
         name = sent_name if sent_name.isascii() else _bytes_of(sent_name).decode(errors="replace")
         whole = schemas.get(name) or {}
-        schema = _resolved(items.get(name) or whole, whole.get("$defs", {}))
-        value = _value_of(sent, schema) if isinstance(sent, str) else sent
-        lists.setdefault(name, []).append(value)
-    return {
-        name: values[0]
-        if len(values) == 1 and (items.get(name) is None or isinstance(values[0], list))
-        else values
-        for name, values in lists.items()
-    }
+        if name not in items:
+            items[name] = _schema_of_items(whole)
+        schema = resolved(items[name] or whole, whole.get("$defs", {}))
+        if sent is not None and (not isinstance(sent, str) or sent or _takes_blank(schema)):
+            value = _value_of(sent, schema) if isinstance(sent, str) else sent
+            lists.setdefault(name, []).append(value)
+        elif any(kind.get("type") == "null" for kind in whole.get("anyOf", ())):
+            lists.setdefault(name, [])
+    return FormFields((name, _one_or_all(values, items[name])) for name, values in lists.items())
+
+
+def _one_or_all(values: list[Any], items: Mapping[str, Any] | None) -> Any:
+    if len(values) == 1 and (items is None or isinstance(values[0], list)):
+        return values[0]
+    return values or None
+
+
+def _takes_blank(schema: Mapping[str, Any]) -> bool:
+    def takes(kind: Mapping[str, Any]) -> bool:
+        is_text = kind.get("type") == "string" and kind.get("format", "binary") == "binary"
+        return is_text and "" in kind.get("enum", [""]) and "contentMediaType" not in kind
+
+    kinds = schema.get("anyOf") or [schema]
+    is_number = any(kind.get("type") == "number" for kind in kinds)  # a decimal is a string too
+    return not schema or (not is_number and any(map(takes, kinds)))
 
 
 def _value_of(sent: str, schema: Mapping[str, Any]) -> Any:
@@ -99,7 +250,7 @@ def _bytes_of(text: str) -> bytes:
 
 def _schema_of_items(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
     """Return the schema of a list's items, or None for other types."""
-    schema = _resolved(schema, schema.get("$defs", {}))
+    schema = resolved(schema, schema.get("$defs", {}))
     for kind in (schema, *schema.get("anyOf", ())):
         if kind.get("type") == "array":
             items = kind.get("items")
@@ -107,11 +258,11 @@ def _schema_of_items(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
     return None
 
 
-def _resolved(schema: Mapping[str, Any], definitions: Schemas) -> Mapping[str, Any]:
+def resolved(schema: Mapping[str, Any], definitions: Schemas) -> Mapping[str, Any]:
     """Return a schema with the enums and other named types that it refers to in their places."""
     if not definitions:
         return schema
     if "anyOf" in schema:
-        return {"anyOf": [_resolved(each, definitions) for each in schema["anyOf"]]}
+        return {"anyOf": [resolved(each, definitions) for each in schema["anyOf"]]}
     found = definitions.get(schema.get("$ref", "").rpartition("/")[2], {})
     return found if "type" in found else schema

@@ -1,4 +1,4 @@
-"""What may stand around the application: bearer tokens, CORS, and a log of requests.
+"""What may stand around the application: CORS, and a log of requests.
 
 Each function takes what answers requests, and returns the same with one thing more.
 """
@@ -9,29 +9,15 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection
 
+from holon_actors.flows.route import METHODS
 from holon_actors.integrations.http.messages import Request, Response
-from holon_actors.integrations.http.problems import problem
-from holon_actors.serving.bearer_tokens import BearerTokens
 
-__all__ = ["OPEN_PATHS", "with_access_log", "with_cors", "with_tokens"]
+__all__ = ["TRACE_ID", "with_access_log", "with_cors"]
 
 AnswerRequest = Callable[[Request], Awaitable[Response]]
-OPEN_PATHS = frozenset({"/healthz", "/readyz"})  # probes have no tokens
+TRACE_ID = "X-Trace-Id"
 
 _log = logging.getLogger("holon_actors.access")
-
-
-def with_tokens(answer: AnswerRequest, tokens: Collection[str]) -> AnswerRequest:
-    """Refuse requests without one of the tokens in `Authorization: Bearer`."""
-    known = BearerTokens(tokens)
-
-    async def guarded(request: Request) -> Response:
-        if request.path in OPEN_PATHS or known.accept(request.headers.get("authorization", "")):
-            return await answer(request)
-        headers = {"WWW-Authenticate": "Bearer"}
-        return problem(401, "a valid bearer token is required", headers=headers)
-
-    return guarded
 
 
 def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
@@ -49,12 +35,12 @@ def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
         response = _varied(Response(status=204) if is_preflight else await answer(request))
         response.headers |= {
             "Access-Control-Allow-Origin": origin,
-            "Access-Control-Expose-Headers": "ETag, Retry-After",
+            "Access-Control-Expose-Headers": f"Content-Disposition, ETag, Retry-After, {TRACE_ID}",
         }
         if is_preflight:
             wanted = request.headers.get("access-control-request-headers", "")
             response.headers |= {
-                "Access-Control-Allow-Methods": "GET, POST",
+                "Access-Control-Allow-Methods": ", ".join(METHODS),
                 "Access-Control-Allow-Headers": wanted,
                 "Access-Control-Max-Age": "600",
             }
@@ -70,7 +56,9 @@ def _varied(response: Response) -> Response:
 
 
 def with_access_log(answer: AnswerRequest) -> AnswerRequest:
-    """Log a line for each request: who, what, status, duration, and the instance of a problem."""
+    """Log a line for each request: who, what, status, duration, trace, and the instance of a
+    problem.
+    """
 
     async def logged(request: Request) -> Response:
         clock = asyncio.get_running_loop().time
@@ -82,7 +70,8 @@ def with_access_log(answer: AnswerRequest) -> AnswerRequest:
             took_ms = 1000 * (clock() - began)
             # `!r` keeps control characters of a path out of the log.
             what = request.peer or "-", request.method, request.path
-            _log.info("%s %s %r %d %.1f ms%s", *what, status, took_ms, instance and f" {instance}")
+            ids = request.trace_id(), instance and f" {instance}"
+            _log.info("%s %s %r %d %.1f ms trace=%s%s", *what, status, took_ms, *ids)
         return response
 
     return logged

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import TYPE_CHECKING, Any, Protocol
+from urllib.parse import quote
 
+from holon_actors.flows.running import Origin
 from holon_actors.integrations.content import ContentError
+from holon_actors.serving import Call
+from holon_actors.trace_context import TraceContext
+from holon_actors.util.headers import JoinedLater
+
+if TYPE_CHECKING:
+    from holon_actors.integrations.http.body_reading import Limits
 
 __all__ = [
     "BodyTooLarge",
@@ -16,6 +25,7 @@ __all__ = [
     "Request",
     "Response",
     "Streamed",
+    "Take",
 ]
 
 
@@ -31,17 +41,59 @@ class CallerLeft(Exception):
     """The caller has closed the connection before the end of the request's body."""
 
 
+Take = Callable[[bytes], None]
+
+
 @dataclass(slots=True, kw_only=True)  # not frozen: that costs a microsecond for each field
 class Request:
-    """A request. `read` returns its body, or raises `BodyTooLarge` or `BodyTooSlow`."""
+    """A request. `read` returns its body, and `feed` passes the body to a function as it arrives.
+    Both raise `BodyTooLarge`, `BodyTooSlow`, `CallerLeft` and `ContentError`.
+    """
 
     method: str
     path: str
+    raw_path: str = ""  # not decoded
     query: str = ""
-    headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
+    headers: Mapping[str, str] = field(default_factory=dict)  # found by their names in lower case
     read: Callable[[], Awaitable[bytes]]
+    feed: Callable[[Take], Awaitable[None]] | None = None
+    certificate: Callable[[], Mapping[str, Any] | None] | None = None  # of the client
     peer: str = ""
     prefix: str = ""  # in front of `path`, where the server is mounted in an application
+    # The application sets these.
+    limits: Limits | None = None  # of the route, in place of the server's
+    caller: str | None = None
+    call: Call | None = None
+    _trace_id: str = ""
+
+    def __post_init__(self) -> None:
+        self.raw_path = self.raw_path or quote(self.path, errors="surrogateescape")
+
+    async def pass_body(self, take: Take) -> None:
+        """Pass the body to a function, in pieces if the server can."""
+        if self.feed is None:
+            take(await self.read())
+        else:
+            await self.feed(take)
+
+    def remove_prefix(self, prefix: str) -> None:
+        """Take the first segments off the path."""
+        self.path = self.path.removeprefix(prefix) or "/"
+        self.raw_path = "/" + "/".join(self.raw_path.split("/")[prefix.count("/") + 1 :])
+
+    def origin(self) -> Origin:
+        """Return what `current_call()` tells of the request."""
+        return Origin(JoinedLater(self.headers), self.peer or None)
+
+    def trace_id(self) -> str:
+        """Return the id of the request's trace. Where no flow has run, that is the caller's trace
+        or a new one.
+        """
+        if not self._trace_id:
+            span = None if self.call is None else self.call.span
+            span = span or TraceContext.from_headers(self.headers)
+            self._trace_id = os.urandom(16).hex() if span is None else span.trace_id
+        return self._trace_id
 
 
 class Streamed(Protocol):

@@ -3,13 +3,28 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable
+from enum import Enum
 from typing import Any
 
-from holon_actors.integrations.http.app import Route
+from pydantic.errors import PydanticUserError
+from pydantic.json_schema import GenerateJsonSchema
+from pydantic_core import to_jsonable_python
+
+from holon_actors.flows.result_type import result_hint
+from holon_actors.integrations.http.binding import Binding
+from holon_actors.integrations.http.routes import Endpoint
+from holon_actors.typed_values.arrays import reader_of
+from holon_actors.typed_values.files import BINARY, FileResponse
+from holon_actors.typed_values.result_schema import SentSchema
+from holon_actors.typed_values.results import core_schema_of
 
 __all__ = ["openapi"]
 
+Schema = dict[str, Any]
+
+_FILE = {"type": "string", "format": "binary"}
 _PROBLEM = {
     "type": "object",
     "properties": {
@@ -31,12 +46,14 @@ _PROBLEM = {
 _ERRORS = {
     400: "The request is malformed",
     401: "The bearer token is missing or invalid",
+    403: "The caller may not do this",
+    404: "What the caller asks for does not exist",
     406: "The caller accepts none of the available formats",
     408: "The body arrived too slowly",
-    409: "A call with the same idempotency key is in flight",
+    409: "The call conflicts with the current state, or with a call in flight that has its key",
     413: "The body is too large",
     415: "The body is neither JSON nor msgpack",
-    422: "The input is invalid",
+    422: "The input is invalid, or the flow has rejected it",
     429: "The rate limit is exceeded; see Retry-After",
     500: "The flow failed",
     503: "The server is overloaded or shutting down; see Retry-After",
@@ -59,12 +76,17 @@ _HEADERS = [
 
 
 def openapi(
-    title: str, version: str, routes: Iterable[Route], *, has_tokens: bool = False
+    title: str, version: str, endpoints: Iterable[Endpoint], *, has_tokens: bool = False
 ) -> dict[str, Any]:
     """Return the document."""
-    schemas: dict[str, Any] = {"Problem": _PROBLEM}
-    paths = {route.path: _operations(route, schemas) for route in routes}
-    document: dict[str, Any] = {
+    schemas: Schema = {"Problem": _PROBLEM}
+    paths: dict[str, Schema] = {}
+    for endpoint in endpoints:
+        operations = paths.setdefault(endpoint.path.replace(":path}", "}"), {})
+        for method in endpoint.methods[:1] if endpoint.binding.is_declared else endpoint.methods:
+            operations[method.lower()] = _shared(_operation(endpoint, method), schemas)
+    _make_ids_unique([each for operations in paths.values() for each in operations.values()])
+    document: Schema = {
         "openapi": "3.1.0",
         "info": {"title": title, "version": version},
         "paths": paths,
@@ -76,34 +98,163 @@ def openapi(
     return document
 
 
-def _operations(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
-    """Return what a path takes: `GET` too, if the flow is pure."""
-    post = _operation(route, schemas)
-    if "GET" not in route.methods:
-        return {"post": post}
-    body = post["requestBody"]["content"]["application/json"]["schema"]
-    required = (body or {}).get("required", ())
-    query = [
-        {
-            "name": name,
-            "in": "query",
-            "required": name in required if route.is_named else route.needs_input,
-            **_in_query(body["properties"][name] if route.is_named else body, own),
-        }
-        for name, own in route.parameters.items()
-    ]
-    get = {key: value for key, value in post.items() if key != "requestBody"}
-    get |= {"operationId": f"get_{post['operationId']}", "parameters": [*query, _HEADERS[0]]}
-    return {"get": get, "head": get | {"operationId": f"head_{post['operationId']}"}, "post": post}
-
-
-def _in_query(schema: Any, with_definitions: Any) -> dict[str, Any]:
-    """Return how a parameter is written. With a `schema` alone, clients would send each field of an
-    object as a parameter of its own.
+def _make_ids_unique(operations: list[Schema]) -> None:
+    """Give a number to an id that another has, also in the spelling of a generated client. The name
+    of a flow comes before one that was made from a name.
     """
-    if _has_objects(with_definitions):
-        return {"content": {"application/json": {"schema": schema}}}
-    return {"schema": schema}
+    taken: set[str] = set()
+    for operation in sorted(operations, key=lambda each: each.pop("is_derived")):
+        name, number = operation["operationId"], 1
+        while (spelling := re.sub(r"[\W_]", "", operation["operationId"]).lower()) in taken:
+            number += 1
+            operation["operationId"] = f"{name}_{number}"
+        taken.add(spelling)
+
+
+def _operation(endpoint: Endpoint, method: str) -> Schema:
+    served, binding = endpoint.served, endpoint.binding
+    description = served.flow.meta.description
+    is_derived = not binding.is_declared and method != "POST"
+    name = re.sub(r"\W+", "_", served.name) if binding.is_declared else endpoint.path.strip("/")
+    has_body = method in ("POST", "PUT", "PATCH")
+    body = _request_body(endpoint) if has_body else None
+    in_query = [name for name in binding.hints if name not in binding.in_path]
+    if has_body:
+        in_body = [binding.whole] if binding.whole else binding.in_body
+        in_query = [name for name in in_query if name not in in_body and binding.is_declared]
+    operation = {
+        "operationId": f"{method.lower()}_{name}" if is_derived else name.strip("_") or "root",
+        "is_derived": is_derived,
+        "summary": description.partition("\n")[0],
+        "description": description,
+        "tags": list(served.tags),
+        "parameters": [
+            *(_parameter(binding, name, "path") for name in binding.in_path),
+            *(_parameter(binding, name, "query") for name in in_query),
+            *(_HEADERS[:1] if method in ("GET", "HEAD") else _HEADERS),
+        ],
+        "responses": _responses(endpoint),
+    }
+    return operation if body is None else operation | {"requestBody": body}
+
+
+def _parameter(binding: Binding, name: str, place: str) -> Schema:
+    """Describe a field of the path or the query. With a `schema` alone, clients would send each
+    field of an object as a parameter of its own.
+    """
+    schema = _parameter_schema(binding, name) or ({"type": "string"} if place == "path" else {})
+    is_required = place == "path" or name in binding.parameters.required
+    found: Schema = {"name": name, "in": place, "required": is_required}
+    if "description" in schema:
+        found["description"] = schema["description"]
+    if _has_objects(schema):
+        return found | {"content": {"application/json": {"schema": schema}}}
+    return found | {"schema": schema}
+
+
+def _request_body(endpoint: Endpoint) -> Schema | None:
+    binding = endpoint.binding
+    names = binding.in_body if binding.is_declared else [*binding.hints]
+    if binding.is_declared and not (names or binding.is_opaque):
+        return None
+    fields: Schema = {
+        "type": "object",
+        "properties": {name: _parameter_schema(binding, name) for name in names},
+        "required": [name for name in names if name in binding.parameters.required],
+        "additionalProperties": binding.parameters.takes_any_keyword,
+    }
+    if binding.uploads:
+        for name in set(binding.uploads) & fields["properties"].keys():
+            fields["properties"][name] = _without_null(fields["properties"][name])
+        content = {"multipart/form-data": {"schema": fields}}
+    elif binding.whole is not None:
+        content = {"application/json": {"schema": fields["properties"][binding.whole]}}
+    elif names or binding.is_named:
+        content = {"application/json": {"schema": fields}}
+    else:
+        content = {"application/json": {"schema": _named(endpoint.served.flow.input_schema())}}
+    return {"required": binding.needs_body, "content": content}
+
+
+def _without_null(schema: Schema) -> Schema:
+    """Return the schema of an optional file as that of a file, for which viewers have a button."""
+    kinds = [kind for kind in schema.get("anyOf", ()) if kind.get("type") != "null"]
+    return kinds[0] if len(kinds) == 1 else schema
+
+
+def _responses(endpoint: Endpoint) -> Schema:
+    schema = _generated(SentSchema(), endpoint.results.sent_schema, "serialization")
+    success: Schema = {"description": "The result"}
+    if endpoint.served.streams:
+        success["description"] = "The items: one line or event per array element"
+        success["content"] = {
+            "application/x-ndjson": {"schema": {"type": "array", "items": schema}},
+            "text/event-stream": {"schema": {"type": "string"}},
+        }
+    elif endpoint.sends_files:
+        success["content"] = {BINARY: {"schema": _FILE}, "*/*": {"schema": _FILE}}
+        if result_hint(endpoint.served.flow) is not FileResponse:
+            success["content"]["application/json"] = {"schema": {}}
+    elif endpoint.status not in (204, 205):
+        success["content"] = {"application/json": {"schema": schema}}
+    problem = {"application/problem+json": {"schema": {"$ref": "#/components/schemas/Problem"}}}
+    errors = {
+        str(code): {"description": text, "content": problem} for code, text in _ERRORS.items()
+    }
+    return {str(endpoint.status): success, **errors}
+
+
+# --- schemas ---
+
+
+class _InputSchema(GenerateJsonSchema):
+    """Describes what a parameter takes in JSON."""
+
+    def bytes_schema(self, schema: Any) -> Schema:
+        """Describe bytes as a string: its UTF-8 encoding is their value."""
+        made = super().bytes_schema(schema)
+        return {key: value for key, value in made.items() if (key, value) != ("format", "binary")}
+
+    def timedelta_schema(self, schema: Any) -> Schema:
+        """Allow seconds, too."""
+        return super().timedelta_schema(schema) | {"type": ["string", "number"]}
+
+    def is_instance_schema(self, schema: Any) -> Schema:
+        """Describe an array or a table. No other object of a class can be sent."""
+        return {"type": "array", "items": {}} if reader_of(schema["cls"]) else {}
+
+    def handle_invalid_for_json_schema(self, schema: Any, error_info: str) -> Schema:
+        """Allow any value where pydantic has no schema."""
+        return {}
+
+
+def _parameter_schema(binding: Binding, name: str) -> Schema:
+    hint = binding.hints.get(name, Any)
+    schema = _generated(_InputSchema(), None if hint is Any else core_schema_of(hint), "validation")
+    default = binding.defaults.get(name)
+    is_simple = isinstance(default, str | int | float | Enum) and "$ref" not in schema
+    return schema | {"default": to_jsonable_python(default)} if is_simple else schema
+
+
+def _generated(generator: GenerateJsonSchema, core_schema: Any, mode: Any) -> Schema:
+    try:
+        return {} if core_schema is None else _named(generator.generate(core_schema, mode=mode))
+    except PydanticUserError:
+        return {}
+
+
+def _named(schema: Schema) -> Schema:
+    """Return the schema of a class as a reference to its definition, so that it is described once.
+    It has no number that JSON lacks, such as a default of infinity.
+    """
+    schema = _finite(schema)
+    if "title" not in schema or not ("properties" in schema or "enum" in schema):
+        return schema
+    definitions = schema.pop("$defs", {})
+    name = re.sub(r"[^a-zA-Z0-9.\-_]", "_", schema["title"])
+    while name in definitions:
+        name += "_"
+    return {"$ref": f"#/$defs/{name}", "$defs": definitions | {name: schema}}
 
 
 def _has_objects(schema: Any) -> bool:
@@ -112,48 +263,12 @@ def _has_objects(schema: Any) -> bool:
     return isinstance(schema, list) and any(map(_has_objects, schema))
 
 
-def _operation(route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
-    served = route.served
-    described = served.described()
-    output = _shared(_as_in_json(described["output"]), schemas)
-    kind = "application/x-ndjson" if served.streams else "application/json"
-    problem = {"$ref": "#/components/schemas/Problem"}
-    responses: dict[str, Any] = {
-        "200": {"description": "The result", "content": {kind: {"schema": output}}}
-    }
-    if served.streams:
-        responses["200"]["description"] = "The items: one line or event per array element"
-        responses["200"]["content"]["text/event-stream"] = {}
-    for status, text in _ERRORS.items():
-        content = {"application/problem+json": {"schema": problem}}
-        responses[str(status)] = {"description": text, "content": content}
-    return {
-        "operationId": route.path.strip("/"),
-        "summary": described["description"].partition("\n")[0],
-        "description": described["description"],
-        "tags": described["tags"],
-        "parameters": _HEADERS,
-        "requestBody": {
-            "required": route.needs_input,
-            "content": {
-                "application/json": {"schema": _shared(_as_in_json(described["input"]), schemas)}
-            },
-        },
-        "responses": responses,
-    }
-
-
-def _as_in_json(schema: Any) -> Any:
-    """Return a schema in which a duration may be a number, as results have it in seconds, and that
-    has no number that JSON lacks, such as a default of infinity.
-    """
+def _finite(schema: Any) -> Any:
     if isinstance(schema, list):
-        return [_as_in_json(each) for each in schema if _is_json(each)]
+        return [_finite(each) for each in schema if _is_json(each)]
     if not isinstance(schema, dict):
         return schema
-    if schema.get("format") == "duration" and schema.get("type") == "string":
-        return schema | {"type": ["string", "number"]}
-    return {key: _as_in_json(value) for key, value in schema.items() if _is_json(value)}
+    return {key: _finite(value) for key, value in schema.items() if _is_json(value)}
 
 
 def _is_json(value: Any) -> bool:
@@ -178,6 +293,9 @@ def _shared(schema: Any, schemas: dict[str, Any]) -> Any:
         names = {name: name if n == 1 else f"{name}-{n}" for name, n in numbers.items()}
         places = {f"#/$defs/{old}": f"#/components/schemas/{new}" for old, new in names.items()}
         moved = {name: _moved(each, places) for name, each in definitions.items()}
+        for name, each in moved.items():
+            if "title" in each and (numbers[name] > 1 or "__" in name):
+                each["title"] = names[name]  # generated clients name their classes by it
         taken = [name for name, each in moved.items() if schemas.get(names[name], each) != each]
         if not taken:
             schemas.update({names[name]: each for name, each in moved.items()})

@@ -18,10 +18,18 @@ from urllib.parse import quote
 
 from pydantic import ValidationError
 
+from holon_actors.errors import (
+    Conflict,
+    NotFound,
+    PermissionDenied,
+    Rejected,
+    Unauthenticated,
+    rejection_class,
+)
 from holon_actors.flows import FlowInputError
 from holon_actors.integrations.http.messages import Response
 from holon_actors.runtime import EngineOverloaded
-from holon_actors.serving import Answer, Code
+from holon_actors.serving import Answer, AuthenticationFailed, Code
 
 __all__ = ["CODES", "code_of", "new_instance", "problem", "problem_of"]
 
@@ -38,6 +46,14 @@ CODES = {
     Code.OUTCOME_UNKNOWN: 500,
     Code.KEY_IN_USE: 409,
     Code.KEY_REUSED: 422,
+    Code.REJECTED: 422,
+}
+_REJECTIONS = {
+    Rejected: 422,
+    Unauthenticated: 401,
+    PermissionDenied: 403,
+    NotFound: 404,
+    Conflict: 409,
 }
 _MISFITS_MAX = 20
 _KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)  # what all calls with the same key are told
@@ -80,10 +96,13 @@ def problem_of(
     *,
     sent: Any = None,
     names: Sequence[str] | None = None,
+    whole: str | None = None,
     key: str | None = None,
+    trace_id: str = "-",
 ) -> Response:
     """Return the error of a call. The text of a flow's own exception stays inside. `sent` is the
-    input, `names` are the parameters if it has several, and `key` is the call's idempotency key.
+    input, `names` are the parameters if it has several, `whole` is the one among them that was the
+    body, and `key` is the call's idempotency key.
     """
     code, error = answer.code, answer.error
     instance = new_instance(key if code in _KEPT else None)
@@ -93,18 +112,29 @@ def problem_of(
     more: dict[str, Any] = {}
     match code:
         case Code.FAILED:
-            detail = f"flow {flow!r} failed"
-            _log.error("flow %r failed (%s)", flow, instance, exc_info=error)
+            is_ours = isinstance(error, AuthenticationFailed)
+            detail = str(error) if is_ours else f"flow {flow!r} failed"
+            _log.error("%s (%s, trace %s)", detail, instance, trace_id, exc_info=error)
         case Code.CANCELLED:
             detail = f"flow {flow!r} was cancelled"
         case _:
             detail = str(error)
-    if code is Code.INVALID_INPUT and isinstance(error, FlowInputError):
-        more["errors"] = _misfits(error, sent, names)
-    # What holds the call up is not how busy the server is, but how often its flows may run.
-    by_rate = code is Code.OVERLOADED and isinstance(error, EngineOverloaded) and error.by_rate
-    status = 429 if by_rate else CODES[code]
+    if code in (Code.INVALID_INPUT, Code.REJECTED) and isinstance(error, FlowInputError):
+        misfits = (_misfits(each, sent, names, whole) for each in (error, *error.others))
+        more["errors"] = [each for found in misfits for each in found][:_MISFITS_MAX]
+    status = _status_of(answer)
+    if status == 401:
+        headers["WWW-Authenticate"] = "Bearer"
     return problem(status, detail, kind=code.value, headers=headers, instance=instance, **more)
+
+
+def _status_of(answer: Answer) -> int:
+    error = answer.error
+    if answer.code is Code.REJECTED:
+        return _REJECTIONS[rejection_class(error)]
+    # What holds the call up is not how busy the server is, but how often its flows may run.
+    by_rate = isinstance(error, EngineOverloaded) and error.by_rate
+    return 429 if answer.code is Code.OVERLOADED and by_rate else CODES[answer.code]
 
 
 def _spread(seconds: float) -> int:
@@ -122,10 +152,14 @@ def code_of(status: int, kind: str) -> Code:
     return next((code for code, known in CODES.items() if known == status), Code.FAILED)
 
 
-def _misfits(error: FlowInputError, sent: Any, names: Sequence[str] | None) -> list[dict[str, str]]:
+def _misfits(
+    error: FlowInputError, sent: Any, names: Sequence[str] | None, whole: str | None
+) -> list[dict[str, str]]:
     """Return each place of the body that does not fit, with a JSON pointer to it."""
     above: list[Any] = []
-    if names is not None and error.parameter is not None:
+    if whole is not None and error.parameter == whole and isinstance(sent, dict):
+        sent = sent.get(whole)
+    elif names is not None and error.parameter is not None:
         if isinstance(sent, dict):
             above = [error.parameter]
         elif isinstance(sent, list) and error.parameter in names:

@@ -3,32 +3,27 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
 
 from holon_transports import EndpointInUse
 
-from holon_actors.errors import ConfigError, MissingExtra
-from holon_actors.integrations.http.app import FlowApp, Route
+from holon_actors.errors import MissingExtra
+from holon_actors.integrations.http.app import FlowApp
 from holon_actors.integrations.http.asgi_shell import asgi_app
 from holon_actors.integrations.http.body_reading import Limits
-from holon_actors.integrations.http.docs_page import POLICY, docs_page
-from holon_actors.integrations.http.guards import with_access_log, with_cors, with_tokens
+from holon_actors.integrations.http.guards import TRACE_ID, with_access_log, with_cors
 from holon_actors.integrations.http.messages import Request, Response
-from holon_actors.integrations.http.openapi import openapi
-from holon_actors.integrations.http.problems import problem
+from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
+from holon_actors.integrations.http.problems import problem, problem_of
+from holon_actors.integrations.http.proxies import with_proxies
+from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.runtime import Engine
-from holon_actors.serving import (
-    Catalog,
-    IdempotencyStore,
-    MemoryStore,
-    json_encoding,
-)
-from holon_actors.serving.catalog import ServedFlow
+from holon_actors.serving import IdempotencyStore, MemoryStore, json_encoding
+from holon_actors.serving.authentication import Authenticator
+from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.lifecycle import (
     DRAIN_S,
     FlowServing,
@@ -36,8 +31,9 @@ from holon_actors.serving.lifecycle import (
     default_engine,
     flow_server,
 )
+from holon_actors.serving.server import STREAMS_MAX
 from holon_actors.serving.shield import whole
-from holon_actors.typed_values.setting_checks import check_seconds
+from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration, parse_size
 
 if TYPE_CHECKING:
@@ -45,30 +41,40 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
+    from holon_actors.integrations.http.aiohttp_shell import Shell
+
 __all__ = ["HttpServer"]
 
 IDLE_S = 75.0  # of a connection between requests, or within the headers of one
 LINGER_S = 2.0  # for the rest of a request that was refused, so that its sender reads why
 SEND_S = 3.0  # for answers that are still being read once all flows have ended
-_PAGES = ("/openapi.json", "/docs", "/metrics", "/healthz", "/readyz")
 
 
 class HttpServer(FlowServing):
     """Serves flows at paths, from `start` to `stop`, or within `async with HttpServer(...)`.
 
     - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
-    - `flows`: a mapping from paths to flows, such as `{"/add": add}`, or a list of flows, each
-      served at its name.
+    - `flows`: a list of flows, each at its `http=` route or else at `POST /name`. Or a mapping from
+      routes or paths to flows, such as `{"GET /documents/{id}": document, "/add": add}`.
     - `engine`: runs the flows. By default the server creates one that runs 200 concurrently.
     - `max_body`: the maximum size of a request body, in bytes or as a string such as "1MB".
-    - `max_timeout`: caps the timeout that a caller requests; seconds, or a string such as "10min".
+    - `timeout`: the time limit of every call and stream; seconds, or a string such as "2min". A
+      caller can only ask for less. Without it, a call has 30 seconds and a stream has no limit.
+    - `max_timeout`: without `timeout`, caps the timeout that a caller asks for.
+    - `max_streams`: how many streams may be open. They do not count against the engine's limit.
     - `idempotency_store`: stores the responses of calls with a key; in memory by default.
     - `tls`: an `ssl.SSLContext`.
     - `tokens`: callers must send one of them as `Authorization: Bearer`.
+    - `authenticate`: a function that takes `Credentials`, and returns the identity of the caller or
+      raises `Unauthenticated`. It may be async, and may need resources.
     - `cors`: origins whose pages may call the flows, or "*".
+    - `root_path`: the path below which a reverse proxy has the server, such as "/api".
+    - `trusted_proxies`: the addresses or networks whose forwarded headers count, or "*".
     - `access_log`: log each request to `holon_actors.access`.
     - `drain_delay`: for how many seconds a draining server still accepts calls. `/readyz` already
       returns 503, which load balancers take a while to notice.
+
+    Raises `ConfigError` if two routes collide, or if no parameter takes a field of a path.
 
     `server.asgi` is the same server as an ASGI application, and `server.application()` as an
     aiohttp application. Neither needs `start`.
@@ -77,7 +83,7 @@ class HttpServer(FlowServing):
     def __init__(
         self,
         *,
-        flows: Mapping[str, Any] | list[Any],
+        flows: Mapping[Any, Any] | list[Any],
         port: int = 0,
         host: str = "127.0.0.1",
         engine: Engine | None = None,
@@ -91,16 +97,24 @@ class HttpServer(FlowServing):
         drain_delay: float = 0.0,
         title: str = "Holon",
         version: str = "1",
+        authenticate: Callable[..., Any] | None = None,
+        timeout: float | str | None = None,
+        max_streams: int = STREAMS_MAX,
+        root_path: str = "",
+        trusted_proxies: Collection[str] = (),
     ) -> None:
         self.host = host
         self.port = port
         self._limits = Limits(parse_size(max_body, "max_body"))
         self._max_timeout_s = parse_duration(max_timeout, "max_timeout")
-        self._catalog = Catalog()
-        self._routes: dict[str, Route] = {}
-        named = flows.items() if isinstance(flows, Mapping) else ((None, each) for each in flows)
-        for path, each in named:
-            self._add(path, each)
+        self._timeout_s = None if timeout is None else parse_duration(timeout, "timeout")
+        check_integer("max_streams", max_streams, 1)
+        self._max_streams = max_streams
+        self._routes = RouteTable(flows)
+        self._catalog = self._routes.catalog
+        self._tokens = BearerTokens(tokens)
+        self._authenticator = None if authenticate is None else Authenticator(authenticate)
+        self._is_guarded = bool(tokens) or authenticate is not None
         self._given_engine = engine
         self._engine = engine or default_engine()
         self._store = idempotency_store
@@ -114,39 +128,17 @@ class HttpServer(FlowServing):
         self._changing = asyncio.Lock()  # held by `start` and `stop`
         self._keeper: AsyncGenerator[None, None] | None = None
         self._runner: web.BaseRunner | None = None
-        document = openapi(title, version, self._routes.values(), has_tokens=bool(tokens))
-        html = {"Content-Type": "text/html; charset=utf-8", "Content-Security-Policy": POLICY}
-        self._pages = {
-            "/openapi.json": ({"Content-Type": "application/json"}, json.dumps(document).encode()),
-            "/docs": (html, docs_page(title, document).encode()),
-        }
+        self._shell: Shell | None = None
+        self._closes_connections = False
+        self._pages = Pages(title, version, self._routes, self._is_guarded, self)
         self.answer: Callable[[Request], Awaitable[Response]] = self._answer
-        if tokens:
-            self.answer = with_tokens(self.answer, tokens)
         if cors:
             self.answer = with_cors(self.answer, cors)
         if access_log:
             self.answer = with_access_log(self.answer)
+        if root_path or trusted_proxies:
+            self.answer = with_proxies(self.answer, root_path, trusted_proxies)
         self.asgi: Callable[..., Awaitable[None]] = asgi_app(self.answer, self._limits, self._rest)
-
-    def _add(self, path: str | None, each: Any) -> None:
-        name = None
-        if path is not None:
-            name = path.strip("/") or None  # at the root it keeps its own
-        served = self._catalog.add(name, each)
-        at = f"/{served.name}" if path is None else "/" + path.lstrip("/")
-        before = self._routes.get(at)
-        if before is not None:  # another version of a flow, and the last one is the usual one
-            if path is not None or before.served.version is None or served.version is None:
-                raise ConfigError(f"two flows at {at}: give each a path, or a version")
-            self._add_version(at, before.served)
-        self._routes[at] = Route.to(at, served)
-        if before is not None:
-            self._add_version(at, served)
-
-    def _add_version(self, path: str, served: ServedFlow) -> None:
-        at = f"{path}@{served.version}"
-        self._routes[at] = Route.to(at, served)
 
     # --- requests ---
 
@@ -155,40 +147,36 @@ class HttpServer(FlowServing):
         app = self._app
         if app is None or asyncio.get_running_loop() is not self._loop:
             app = await self._prepare()
-        path = request.path
-        if path in _PAGES and not self._has_flow(request):
-            response = self._page(request)
-        else:
-            response = await app.answer(request)
-        if not self.ready:
+        is_page = request.path in PAGES and not self._routes.has(request.method, request.path)
+        response = None
+        if self._is_guarded and not (is_page and request.path in OPEN_PAGES):
+            response = await self._refusal(request)
+        if response is None:
+            response = await (self._pages.answer(request) if is_page else app.answer(request))
+        response.headers[TRACE_ID] = request.trace_id()
+        if self._closes_connections or not self.ready:
             response.headers["Connection"] = "close"  # the next request is for another server
         return response
 
-    def _has_flow(self, request: Request) -> bool:
-        """Return whether a flow at the path of a page takes the request."""
-        route = self._routes.get(request.path)
-        return route is not None and request.method in route.methods
+    async def _refusal(self, request: Request) -> Response | None:
+        """Note who the caller is, or return the response for one that is not admitted."""
+        if self._tokens and not self._tokens.accept(request.headers.get("authorization", "")):
+            headers = {"WWW-Authenticate": "Bearer"}
+            return problem(401, "a valid bearer token is required", headers=headers)
+        if self._authenticator is None:
+            return None
+        certificate = None if request.certificate is None else request.certificate()
+        limit_s = self._timeout_s
+        found = await self._authenticator.identify(
+            self._engine, request.origin(), certificate, limit_s
+        )
+        if isinstance(found, str):
+            request.caller = found
+            return None
+        return problem_of(found, "authenticate", trace_id=request.trace_id())
 
-    def _page(self, request: Request) -> Response:
-        path = request.path
-        if request.method not in ("GET", "HEAD"):
-            allowed = {"Allow": "GET, HEAD, OPTIONS"}
-            if request.method == "OPTIONS":
-                return Response(status=204, headers=allowed)
-            return problem(405, f"{path} accepts GET, not {request.method}", headers=allowed)
-        if path in self._pages:
-            headers, body = self._pages[path]
-            if path == "/openapi.json" and request.prefix.strip("/"):
-                servers = [{"url": quote(request.prefix.rstrip("/"), errors="replace")}]
-                body = json.dumps(json.loads(body) | {"servers": servers}).encode()
-            return Response(status=200, headers=dict(headers), body=body)
-        if path == "/metrics":
-            text = self.metrics()
-            kind = "text/plain; version=0.0.4; charset=utf-8"
-            return Response(status=200, headers={"Content-Type": kind}, body=text.encode())
-        if path == "/readyz" and not self.ready:
-            return problem(503, "the server is shutting down", kind="draining")
-        return Response(status=200, headers={"Content-Type": "text/plain"}, body=b"ok\n")
+    async def _metrics_page(self) -> str:
+        return self.metrics()
 
     async def _prepare(self) -> FlowApp:
         """Start the engine, once."""
@@ -196,7 +184,8 @@ class HttpServer(FlowServing):
         async with self._starting:
             if self._app is not None:
                 return self._app
-            await self._start_engine(served.flow for served in self._catalog)
+            checks = [] if self._authenticator is None else [self._authenticator.flow]
+            await self._start_engine([*(served.flow for served in self._catalog), *checks])
             if self._given_engine is None and self._runner is None:
                 self._keeper = _ending_with_loop(self._engine)
                 await anext(self._keeper)
@@ -207,10 +196,18 @@ class HttpServer(FlowServing):
         self._memory = self._memory or MemoryStore(_loop_time)
         loop, store = asyncio.get_running_loop(), self._store or self._memory
         server = flow_server(
-            self._catalog, self._engine, loop, store=store, encoding=json_encoding, external=True
+            self._catalog,
+            self._engine,
+            loop,
+            store=store,
+            encoding=json_encoding,
+            external=True,
+            max_streams=self._max_streams,
         )
         self._begin(server)
-        self._app = FlowApp(server, self._routes, timeout_max=self._max_timeout_s)
+        self._app = FlowApp(
+            server, self._routes, timeout=self._timeout_s, timeout_max=self._max_timeout_s
+        )
         return self._app
 
     def _follow_loop(self) -> None:
@@ -252,9 +249,10 @@ class HttpServer(FlowServing):
             import aiohttp  # noqa: F401, PLC0415  # an extra
         except ImportError:
             raise MissingExtra("http", "HttpServer") from None
-        from holon_actors.integrations.http.aiohttp_shell import handler_of  # noqa: PLC0415
+        from holon_actors.integrations.http.aiohttp_shell import Shell  # noqa: PLC0415
 
-        return handler_of(self.answer, self._limits, is_routed=is_routed)
+        self._shell = Shell(self.answer, self._limits, is_routed=is_routed)
+        return self._shell.handle
 
     async def start(self) -> None:
         """Start listening. Raises `EndpointInUse`, an `OSError`, if the port is taken, and
@@ -282,8 +280,7 @@ class HttpServer(FlowServing):
         try:
             await self._prepare()
             await self._runner.setup()
-            site = web.TCPSite(self._runner, self.host, self.port, ssl_context=self._tls)
-            await whole(site.start())
+            await self._bind(self._runner)
         except OSError as error:
             await self._close()
             reason = os.strerror(error.errno) if error.errno else str(error)
@@ -291,7 +288,12 @@ class HttpServer(FlowServing):
         except BaseException:
             await self._close()
             raise
-        self.port = self._runner.addresses[0][1]
+
+    async def _bind(self, runner: web.BaseRunner) -> None:
+        from aiohttp import web  # noqa: PLC0415  # an extra
+
+        await whole(web.TCPSite(runner, self.host, self.port, ssl_context=self._tls).start())
+        self.port = runner.addresses[0][1]
 
     @property
     def address(self) -> str:

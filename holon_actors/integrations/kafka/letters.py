@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from holon_actors.integrations.consuming.message import Settled
+from holon_actors.util.headers import joined
 
 __all__ = [
     "LETTER_HEADERS",
@@ -74,5 +75,8 @@ def _headers(record: Any, group: str, attempts: int, reason: bytes, stack: bytes
 
 
 def texts_of(headers: Headers) -> dict[str, str]:
-    """Return headers as text, with their names in lower case."""
-    return {name.lower(): (value or b"").decode("utf-8", "replace") for name, value in headers}
+    """Return headers as text, with their names in lower case. Of several with one name the last
+    counts, except that the lists of a trace are joined.
+    """
+    pairs = [(name.lower(), (value or b"").decode("utf-8", "replace")) for name, value in headers]
+    return dict(pairs) | joined(pair for pair in pairs if pair[0] in ("tracestate", "baggage"))

@@ -78,6 +78,7 @@ class Partition:
             origin=(self, record),
             key=record.key,
             headers=texts_of(record.headers) if record.headers else {},
+            timestamp_ms=record.timestamp if (record.timestamp or 0) >= 0 else None,
         )
         self.progress.add(record.offset, message)
         return message

@@ -236,4 +236,5 @@ def _message_of(entry: Entry) -> Message:
         origin=entry,
         headers=headers,
         attempts=entry.deliveries,
+        timestamp_ms=int(entry.id.partition(b"-")[0]),
     )

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
 import time
+from socket import create_server
 
 import pytest
 import zmq
@@ -237,4 +237,4 @@ async def test_the_port_of_a_closed_transport_can_be_bound_at_once() -> None:
     for _ in range(50):
         async with ActorSystem("first", bind="tcp://127.0.0.1:0") as system:
             port = int(system.endpoint.rpartition(":")[2])
-        socket.create_server(("127.0.0.1", port)).close()
+        create_server(("127.0.0.1", port)).close()

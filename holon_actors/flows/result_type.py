@@ -1,0 +1,85 @@
+"""The declared type of a flow's result, from the type hints of the functions that can return it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, Union, get_args
+
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.combinators.basic import TapBody, ValidateBody, identity
+from holon_actors.flows.combinators.branching import ParallelBody, RaceBody, SplitBody
+from holon_actors.flows.combinators.choice import WhenBody
+from holon_actors.flows.combinators.failure import FallbackBody, HandledBody, MaybeBody
+from holon_actors.flows.combinators.items import FilterBody, MapBody
+from holon_actors.flows.combinators.piping import PipeBody
+from holon_actors.flows.shape import outcome_of
+from holon_actors.typed_values.hints import hints_of
+from holon_actors.typed_values.results import ResultEncoder
+
+if TYPE_CHECKING:
+    from holon_actors.flows.flow import Flow
+
+__all__ = ["result_encoder", "result_hint"]
+
+
+def result_encoder(flow: Flow[Any, Any]) -> ResultEncoder:
+    """Return the encoder of a flow's results, or of its items if it is a generator."""
+    made: ResultEncoder | None = flow.__dict__.get("_result_encoder")
+    if made is None:
+        made = flow.__dict__["_result_encoder"] = ResultEncoder(result_hint(flow))
+    return made
+
+
+def result_hint(flow: Flow[Any, Any]) -> Any:
+    """Return the type of a flow's result, or of one item if it is a generator. `Any` if nothing is
+    declared.
+    """
+    last = outcome_of(flow).body
+    if isinstance(last, FunctionBody) and last.is_generator:
+        return next(iter(get_args(hints_of(last.function).get("return"))), Any)
+    return _hint_of(flow, Any)
+
+
+def _hint_of(flow: Flow[Any, Any], given: Any) -> Any:
+    """Return the type of the result for an input of the type `given`."""
+    body = (flow.body.one_call or flow).body
+    parts = [part.flow for part in body.parts]
+    if body is identity.body or isinstance(body, TapBody | ValidateBody | FilterBody):
+        return given
+    match body:
+        case FunctionBody():
+            return hints_of(body.function).get("return", Any)
+        case PipeBody():
+            for stage in parts:
+                given = _hint_of(stage, given)
+            return given
+        case MapBody():
+            return list[_hint_of(body.flow, Any)]  # type: ignore[misc]
+        case ParallelBody() | SplitBody():
+            return _of_branches(body, given)
+        case WhenBody() | RaceBody() | FallbackBody():
+            choices = parts[1:] if isinstance(body, WhenBody) else parts
+            return _any_of(_hint_of(part, given) for part in choices)
+        case HandledBody():
+            return _any_of([_hint_of(body.flow, given), _hint_of(body.handler, Any)])
+        case MaybeBody():
+            return _any_of([_hint_of(body.flow, given), None])
+    return Any if body.outcome is None else _hint_of(parts[body.outcome], given)
+
+
+def _of_branches(body: ParallelBody | SplitBody, given: Any) -> Any:
+    from typing_extensions import TypedDict  # noqa: PLC0415  # comes with pydantic
+
+    is_parallel = isinstance(body, ParallelBody)
+    hints = [_hint_of(branch, given if is_parallel else Any) for branch in body.branches]
+    names = getattr(body, "names", None)
+    if names is None:
+        return tuple[*hints]  # type: ignore[valid-type]
+    return TypedDict("Branches", dict(zip(names, hints, strict=True)))  # type: ignore[operator]
+
+
+def _any_of(hints: Iterable[Any]) -> Any:
+    try:
+        return Union[tuple(hints)]  # noqa: UP007  # of any number of members
+    except TypeError:  # a hint that is no type
+        return Any

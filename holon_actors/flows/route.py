@@ -1,0 +1,96 @@
+"""The HTTP route that a flow declares. Only `integrations.http` acts on it."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import KW_ONLY, dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+from holon_actors.errors import ConfigError
+from holon_actors.typed_values.units import parse_duration, parse_size
+from holon_actors.util.wire_names import wire_named
+
+__all__ = ["METHODS", "Route", "Segment"]
+
+METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
+_SEGMENT = re.compile(r"([^{}]*)(?:\{([^\W\d]\w*)(:path)?\}([^{}]*))?")
+
+
+class Segment(NamedTuple):
+    """What stands between two slashes of a path: text, or a field with text around it."""
+
+    before: str
+    field: str = ""
+    after: str = ""
+    takes_rest: bool = False  # the field has the rest of the path, with its slashes
+
+
+@wire_named("holon.Route")
+@dataclass(frozen=True)
+class Route:
+    """An HTTP route with options, for `flow(http=...)` and as a key of `HttpServer(flows=...)`.
+
+    - `pattern`: a method and a path, such as "GET /documents/{id}". A field in braces fills the
+      parameter of its name. `{name:path}`, at the end, also takes slashes.
+    - `status`: the status of a successful response, from 200 to 299.
+    - `max_body`: the maximum size of a request body, in bytes or as a string such as "50MB". By
+      default the server's.
+    - `timeout`: the time limit of a call, in seconds or as a string such as "5min". By default the
+      server's.
+
+    Raises `ConfigError` if a value is invalid.
+    """
+
+    pattern: str
+    _: KW_ONLY
+    status: int = 200
+    max_body: int | str | None = None
+    timeout: float | str | None = None
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.pattern, str) or self.method not in METHODS:
+            raise self._invalid(f"expected one of {', '.join(METHODS)}, and a path")
+        if not self.path.startswith("/") or re.search(r"[\s?#]", self.path):
+            raise self._invalid('the path must start with "/", and have no space and no query')
+        if len(set(self.fields)) < len(self.fields):
+            raise self._invalid("two fields have the same name")
+        if any(segment.takes_rest for segment in self.segments[:-1]):
+            raise self._invalid("a {name:path} field must be the last one")
+        if type(self.status) is bool or self.status not in range(200, 300):
+            raise self._invalid(f"status={self.status!r}: expected a number from 200 to 299")
+        if self.max_body is not None:
+            parse_size(self.max_body, f"route {self.pattern!r}: max_body")
+        if self.timeout is not None:
+            parse_duration(self.timeout, f"route {self.pattern!r}: timeout")
+
+    def _invalid(self, reason: str) -> ConfigError:
+        return ConfigError(f"route {self.pattern!r}: {reason}")
+
+    @property
+    def method(self) -> str:
+        """The method. It is POST if the pattern is only a path."""
+        return "POST" if self.pattern.startswith("/") else self.pattern.partition(" ")[0].upper()
+
+    @property
+    def path(self) -> str:
+        """The path, with its fields."""
+        is_only_path = self.pattern.startswith("/")
+        return (self.pattern if is_only_path else self.pattern.partition(" ")[2]).strip()
+
+    @property
+    def fields(self) -> tuple[str, ...]:
+        """The names of the fields in the path."""
+        return tuple(segment.field for segment in self.segments if segment.field)
+
+    @cached_property
+    def segments(self) -> tuple[Segment, ...]:
+        """The parts of the path between its slashes."""
+        found = []
+        for text in self.path.split("/")[1:]:
+            match = _SEGMENT.fullmatch(text)
+            if match is None:
+                raise self._invalid(f"{text!r} must have at most one field, written as {{name}}")
+            before, field, rest, after = match.groups("")
+            found.append(Segment(before, field, after, bool(rest)))
+        return tuple(found)

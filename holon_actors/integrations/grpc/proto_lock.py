@@ -1,0 +1,206 @@
+"""Keeps the field numbers that clients were built with, in a file that users commit.
+
+The file has each message with the number and the type of every field that it ever had. A message is
+recognised by the fields that lead to it from a method, so its class may be renamed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
+
+from holon_actors.errors import ConfigError
+from holon_actors.integrations.grpc.proto_text import field_type
+
+__all__ = ["ProtoLock"]
+
+FORMAT = "holon.proto-lock/1"
+_MESSAGE = "message"  # in a type, in place of the name
+_OF_PROTOBUF = range(19_000, 20_000)  # numbers that no field may have
+_HINT = "restore it from version control"
+
+
+class _Strict(BaseModel):
+    model_config = ConfigDict(strict=True, extra="forbid")
+
+
+class _Field(_Strict):
+    name: str
+    number: int = Field(ge=1, lt=2**29)
+    type: str
+    message: str = ""
+    removed: bool = False
+
+
+class _Content(_Strict):
+    format: str
+    methods: dict[str, str]  # "unary" or "stream"
+    messages: dict[str, list[_Field]]
+
+    @model_validator(mode="after")
+    def _is_consistent(self) -> _Content:
+        for name, fields in self.messages.items():
+            numbers = [field.number for field in fields]
+            names = [field.name for field in fields if not field.removed]
+            if len(set(numbers)) < len(numbers) or len(set(names)) < len(names):
+                raise ValueError(f"message {name} has a number or a name twice")
+            for field in fields:
+                if field.number in _OF_PROTOBUF or (field.message or name) not in self.messages:
+                    raise ValueError(f"field {name}.{field.name} is invalid")
+        for name in self.methods:
+            if not {f"{name}Request", f"{name}Reply"} <= self.messages.keys():
+                raise ValueError(f"the messages of method {name} are missing")
+        return self
+
+
+class ProtoLock:
+    """The content of a lock file, which is empty if there is no file yet. All methods raise
+    `ConfigError`.
+    """
+
+    def __init__(self, path: str | os.PathLike[str]) -> None:
+        self._path = Path(path)
+        self._before = self._read()
+        self._after = self._before.model_copy(deep=True)
+        self._former: dict[str, str | None] = {}  # the name in the file of each numbered message
+
+    def _error(self, reason: str) -> ConfigError:
+        return ConfigError(f"proto lock {str(self._path)!r}: {reason}")
+
+    def _read(self) -> _Content:
+        try:
+            value = json.loads(self._path.read_bytes())  # in any encoding of Unicode
+        except FileNotFoundError:
+            return _Content(format=FORMAT, methods={}, messages={})
+        except OSError as error:
+            raise self._error(f"cannot be read: {error.strerror}") from None
+        except (ValueError, RecursionError) as error:
+            raise self._error(f"the file is damaged ({error}); {_HINT}") from None
+        written = value.get("format") if isinstance(value, dict) else None
+        if written != FORMAT and str(written).startswith(FORMAT.rstrip("1")):
+            raise self._error(f"its format {written} needs a newer version of Holon")
+        try:
+            if written != FORMAT:
+                raise self._error(f"the file is damaged, or no proto lock; {_HINT}")
+            return _Content.model_validate(value)
+        except ValidationError as error:
+            first = error.errors()[0]
+            where = ".".join(map(str, first["loc"]))
+            raise self._error(f"the file is damaged ({where}: {first['msg']}); {_HINT}") from None
+
+    def number(self, file: Any) -> None:
+        """Give the fields of a `FileDescriptorProto` their numbers. The file on disk stays as it
+        is.
+        """
+        prefix = f".{file.package}."
+        messages = dict(_messages_in(file.message_type, ""))
+        for method in file.service[0].method:
+            kind = "stream" if method.server_streaming else "unary"
+            if self._before.methods.get(method.name, kind) != kind:
+                raise self._error(f"flow {method.name} cannot become {kind}: give it a new name")
+            self._after.methods[method.name] = kind
+            for name in (f"{method.name}Request", f"{method.name}Reply"):
+                self._number(
+                    name, name if name in self._before.messages else None, messages, prefix
+                )
+
+    def _number(self, name: str, former: str | None, messages: dict[str, Any], prefix: str) -> None:
+        """Number a message like the one that was in its place, and then the messages within it."""
+        if name in self._former:
+            self._check_same(name, self._former[name], former)
+            return
+        self._former[name] = former
+        message = messages[name]
+        known = (
+            [] if former is None else [each.model_copy() for each in self._before.messages[former]]
+        )
+        inner: list[tuple[str, str | None]] = []
+        current = []
+        for field in message.field:
+            kind, target = field_type(message, field, _MESSAGE)
+            entry = self._entry_of(known, name, field.name, kind)
+            if target:
+                inner.append((target.removeprefix(prefix), entry.message or None))
+            entry.message, field.number = target.removeprefix(prefix), entry.number
+            current.append(entry.number)
+        del message.reserved_range[:]
+        for entry in known:
+            entry.removed = entry.number not in current
+            if entry.removed:
+                message.reserved_range.add(start=entry.number, end=entry.number + 1)
+        self._after.messages[name] = known
+        # Those that were there first: a new field may have the same class as an old one.
+        for each, was in sorted(inner, key=lambda pair: pair[1] is None):
+            self._number(
+                each, was or (each if each in self._before.messages else None), messages, prefix
+            )
+
+    def _entry_of(self, known: list[_Field], message: str, name: str, kind: str) -> _Field:
+        """Return the entry of a field, which is added to `known` if the field is new."""
+        for entry in sorted(known, key=lambda each: each.removed):
+            if entry.name == name and entry.type == kind:
+                return entry
+            if entry.name == name and not entry.removed:
+                raise self._error(
+                    f"field {message}.{name} has changed its type from {entry.type} to {kind},"
+                    " which existing clients would misread: restore the type, or rename the field"
+                )
+        number = max((each.number for each in known), default=0) + 1
+        number = _OF_PROTOBUF.stop if number in _OF_PROTOBUF else number
+        known.append(_Field(name=name, number=number, type=kind))
+        return known[-1]
+
+    def _check_same(self, name: str, first: str | None, second: str | None) -> None:
+        """Reject one class in place of two whose numbers differ."""
+        if second is None or first == second:
+            return
+        now = {each.number: (each.name, each.type) for each in self._after.messages[name]}
+        for each in self._before.messages[second]:
+            if not each.removed and now.get(each.number) != (each.name, each.type):
+                raise self._error(
+                    f"{name} has replaced {second}, in which {each.name} has the number"
+                    f" {each.number}: keep the two classes apart, or give the field a new name"
+                )
+
+    def save(self) -> None:
+        """Write the file, if `number` has changed anything."""
+        if self._after == self._before and self._path.exists():
+            return
+        target = self._path.resolve()
+        temporary = target.with_name(f".{target.name}.{os.getpid()}")
+        try:
+            temporary.write_text(_text_of(self._after), encoding="utf-8")
+            temporary.replace(target)
+        except OSError as error:
+            hint = "update it with `holon serve --proto --proto-lock`, and commit it"
+            raise self._error(f"cannot be written: {error.strerror}; {hint}") from None
+
+
+def _messages_in(messages: Any, prefix: str) -> Iterator[tuple[str, Any]]:
+    for message in messages:
+        yield prefix + message.name, message
+        yield from _messages_in(message.nested_type, f"{prefix}{message.name}.")
+
+
+def _text_of(content: _Content) -> str:
+    """Return JSON with a line for each field, so that a change is easy to review."""
+
+    def message(name: str, fields: list[_Field]) -> str:
+        lines = [f"\n      {json.dumps(each.model_dump(exclude_defaults=True))}" for each in fields]
+        return f'    "{name}": [{",".join(lines)}\n    ]'
+
+    methods = ",\n".join(
+        f'    "{name}": "{kind}"' for name, kind in sorted(content.methods.items())
+    )
+    messages = ",\n".join(
+        message(name, content.messages[name]) for name in sorted(content.messages)
+    )
+    return (
+        f'{{\n  "format": "{FORMAT}",\n  "methods": {{\n{methods}\n  }},\n'
+        f'  "messages": {{\n{messages}\n  }}\n}}\n'
+    )

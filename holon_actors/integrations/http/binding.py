@@ -1,0 +1,243 @@
+"""How the path, the query and the body of a request become the input of a flow.
+
+A flow without a route of its own takes its body by the input rule, and ignores query fields that it
+does not know. One with a route also takes path fields and settings, and rejects unknown fields.
+Neither drops a value that was sent under a name that the flow has.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from typing import Any, get_args
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.combinators.basic import identity
+from holon_actors.flows.combinators.branching import ParallelBody
+from holon_actors.flows.inputs import NamedInput, Parameters
+from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.route import Route
+from holon_actors.flows.schema import UNSETTABLE, schema_of
+from holon_actors.flows.shape import entry_chain, entry_of
+from holon_actors.integrations.http.forms import FormFields, resolved
+from holon_actors.integrations.http.messages import ContentError
+from holon_actors.typed_values.field_defaults import with_real_defaults
+from holon_actors.typed_values.files import UploadFile
+from holon_actors.typed_values.hints import hints_of
+from holon_actors.typed_values.json_values import without_marks
+
+__all__ = ["NO_BODY", "Binding", "mentions"]
+
+NO_BODY: Any = object()
+_NONE = Parameters((), frozenset())
+# They hand keyword arguments to their first part, and to no other function.
+_PASS_SETTINGS = frozenset(
+    {"function", "pipe", "retry", "timeout", "on_error", "result", "maybe", "memoize"}
+    | {"debounce", "throttle", "rate_limit"}
+)
+
+
+class Binding:
+    """The parameters of a flow at a route. Raises `ConfigError` for a path field that none
+    takes.
+    """
+
+    def __init__(self, flow: Flow[Any, Any], route: Route | None) -> None:
+        self.is_declared = route is not None
+        self.in_path = () if route is None else route.fields
+        body = _first_function(flow, in_branches=self.is_declared)
+        self.is_opaque = body is None  # a `map`, say: there is one input, and it has no name
+        self.parameters = parameters = _NONE if body is None else body.parameters
+        self.is_named = parameters.shape == "many"
+        passes = all(each.body.kind in _PASS_SETTINGS for each in entry_chain(flow))
+        is_settable = self.is_named or (self.is_declared and passes)
+        self.settings = tuple(sorted(parameters.settings)) if is_settable else ()
+        self._unsettable = _settings_of(flow) - {*self.settings}
+        hints = {} if body is None else hints_of(body.function)
+        self.hints = {name: hints.get(name, Any) for name in (*parameters.inputs, *self.settings)}
+        self.schemas = {name: schema_of(hint) for name, hint in self.hints.items()}
+        self.defaults = {} if body is None else _defaults_of(body)
+        self.uploads = [name for name, hint in self.hints.items() if mentions(hint, UploadFile)]
+        self.in_body = [name for name in parameters.inputs if name not in self.in_path]
+        self.whole = self._whole_body()
+        self._types = InputTypes(flow)
+        self._named_types = InputTypes(flow, by_name=True) if self.settings else self._types
+        self.exact = self._types.exact or self._named_types.exact
+        whole = {} if self.whole is None else self.schemas[self.whole]
+        self._members = _members_of(whole)
+        self.form_schemas = self._members | self.schemas
+        for name in self.in_path:
+            if name not in self.hints and not self._takes_any(name):
+                assert route is not None
+                raise ConfigError(
+                    f"route {route.pattern!r}: flow {flow.meta.name!r} has no parameter {name!r}"
+                    f" for the path field; it has: {', '.join(self.hints) or 'none'}"
+                )
+
+    def _whole_body(self) -> str | None:
+        """Return the parameter whose value is the whole body, if the body does not have names."""
+        if not self.in_path:
+            return self.in_body[0] if self.parameters.shape == "one" else None
+        models = [name for name in self.in_body if _members_of(self.schemas[name])]
+        has_files = any(name in self.uploads for name in self.in_body)
+        return models[0] if len(models) == 1 and not has_files else None
+
+    def _takes_any(self, name: str) -> bool:
+        return self.parameters.takes_any_keyword and name not in self.parameters.resources
+
+    @property
+    def needs_body(self) -> bool:
+        """True if a parameter that the body is for has no default."""
+        names = self.in_body if self.whole is None else [self.whole]
+        return self.is_opaque or not self.parameters.required.isdisjoint(names)
+
+    def input_of(self, path: Mapping[str, Any], query: Mapping[str, Any], body: Any) -> Any:
+        """Return the input of a request. `body` is a JSON value, `FormFields` or `NO_BODY`. Raises
+        `ContentError`.
+        """
+        if not self.is_declared:
+            query = self._known(query)
+            if not query and body is not NO_BODY and type(body) is not FormFields:
+                if self._unsettable and self.whole is None and type(body) is dict:
+                    self._known(body)
+                return self._fitted(body)
+        if self.is_opaque:
+            return self._fitted(self._only(query, body))
+        named = dict(path)
+        self._merge(named, query, "query")
+        if body is not NO_BODY:
+            self._merge(named, self._named(body), "body")
+        return self._input(named)
+
+    def input_of_query(self, query: Mapping[str, Any]) -> Any:
+        """Return the input of a GET request to a pure flow without a route of its own."""
+        self._known(query)
+        if self.is_named:
+            return self._fitted(query)
+        return self._input(self._only_parameter(query)) if self.whole else self._only(query)
+
+    def _known(self, fields: Mapping[str, Any]) -> dict[str, Any]:
+        for name in fields:
+            if name in self._unsettable:
+                raise ContentError(f"field {name!r}: {UNSETTABLE}")
+        return {name: value for name, value in fields.items() if name in self.hints}
+
+    def _only(self, query: Mapping[str, Any], body: Any = NO_BODY) -> Any:
+        """Return the one value of a request, for an input without a name."""
+        values = [*query.values(), *(body.values() if type(body) is FormFields else [body])]
+        values = [value for value in values if value is not NO_BODY]
+        if len(values) > 1 and self.is_declared:
+            raise ContentError(f"the flow takes one value, and the request has {len(values)}")
+        return next(iter(values), None)
+
+    def _only_parameter(self, fields: Mapping[str, Any]) -> dict[str, Any]:
+        """An only parameter takes the field of its name, the fields of its model, or the only
+        field.
+        """
+        assert self.whole is not None
+        if self.whole in fields and self.whole not in self._members:
+            return dict(fields) if self.is_declared else {self.whole: fields[self.whole]}
+        if not self._members.keys().isdisjoint(fields):
+            is_whole = isinstance(fields.get(self.whole), dict)
+            return {self.whole: fields[self.whole] if is_whole else dict(fields)}
+        if self.is_declared or not fields:
+            return dict(fields)
+        if len(fields) > 1:
+            raise ContentError(f"there are several fields, and none is called {self.whole!r}")
+        return {self.whole: next(iter(fields.values()))}
+
+    def _named(self, body: Any) -> Mapping[str, Any]:
+        """Return the values in a body by their parameters."""
+        if type(body) is FormFields:
+            self._known(body)
+            return body if self.whole is None else self._only_parameter(body)
+        if self.whole is not None:
+            # Beside further parameters, an object with their names is unambiguous too.
+            has_names = (
+                type(body) is dict and self.whole in body and self.whole not in self._members
+            )
+            return body if has_names and len(self.in_body) > 1 else {self.whole: body}
+        if type(body) is dict:
+            return body
+        is_spread = type(body) is list and (len(self.in_body) > 1 or not self.in_path)
+        values = body if is_spread else [] if body is None else [body]
+        if len(values) > len(self.in_body):
+            raise ContentError("the body must be an object with the names of the parameters")
+        return dict(zip(self.in_body, values, strict=False))
+
+    def _merge(self, named: dict[str, Any], fields: Mapping[str, Any], where: str) -> None:
+        for name, value in fields.items():
+            if name in self._unsettable:
+                raise ContentError(f"field {name!r} of the {where}: {UNSETTABLE}")
+            if self.is_declared and name not in self.hints and not self._takes_any(name):
+                known = ", ".join(each for each in self.hints if each not in self.in_path)
+                raise ContentError(
+                    f"the {where} has an unknown field {name!r}; valid fields: {known or 'none'}"
+                )
+            if name in named and (type(named[name]) is not type(value) or named[name] != value):
+                other = "path" if name in self.in_path else "query"
+                raise ContentError(f"field {name!r} is both in the {other} and in the {where}")
+            named[name] = value
+
+    def _input(self, named: dict[str, Any]) -> Any:
+        """Return the input for values by parameter, as the input rule takes it."""
+        if self.is_named:
+            return self._fitted(named if named or self.parameters.inputs else ())
+        if not named.keys().isdisjoint(self.settings):
+            return NamedInput(self._named_types.fit(named).value if self.exact else named)
+        for name in self.parameters.inputs:
+            if name in named:
+                return self._fitted(named[name])
+            if name in self.defaults:
+                return self.defaults[name]
+            if self.is_declared:
+                return NamedInput()  # the error names what is missing
+        return None
+
+    def _fitted(self, value: Any) -> Any:
+        if self._types.exact:
+            return self._types.fit(value).value
+        return without_marks(value) if self.exact else value
+
+
+def _first_function(flow: Flow[Any, Any], *, in_branches: bool) -> FunctionBody | None:
+    body = entry_of(flow).body
+    if in_branches and isinstance(body, ParallelBody):
+        found = (_first_function(branch, in_branches=True) for branch in body.branches)
+        return next((each for each in found if each not in (None, identity.body)), None)
+    return body if isinstance(body, FunctionBody) else None
+
+
+def _settings_of(flow: Flow[Any, Any]) -> frozenset[str]:
+    """Return the settings of the first function, also of one behind a `batch`."""
+    body = entry_of(flow, batch_items=False).body
+    if isinstance(body, FunctionBody):
+        return body.parameters.settings
+    return _settings_of(body.parts[0].flow) if body.one_call is not None else frozenset()
+
+
+def _defaults_of(body: FunctionBody) -> dict[str, Any]:
+    try:
+        seen = with_real_defaults(body.function).parameters.values()
+    except (TypeError, ValueError):
+        return {}
+    return {each.name: each.default for each in seen if each.default is not inspect.Parameter.empty}
+
+
+def _members_of(schema: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the schemas of the fields of a model, or of a union of models. Empty for other
+    types.
+    """
+    definitions = schema.get("$defs", {})
+    found: dict[str, Any] = {}
+    for kind in schema.get("anyOf") or schema.get("oneOf") or [schema]:
+        for name, each in resolved(kind, definitions).get("properties", {}).items():
+            found[name] = each | {"$defs": definitions}
+    return found
+
+
+def mentions(hint: Any, cls: type) -> bool:
+    """Return whether a hint is a class, or a union or container with that class in it."""
+    return hint is cls or any(mentions(each, cls) for each in get_args(hint))

@@ -1,0 +1,221 @@
+"""The routes of a server: which flow answers a method and a path."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+from urllib.parse import unquote
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow, flow
+from holon_actors.flows.result_type import result_encoder, result_hint
+from holon_actors.flows.route import METHODS, Route, Segment
+from holon_actors.integrations.http.binding import Binding, mentions
+from holon_actors.integrations.http.body_reading import Limits
+from holon_actors.integrations.http.messages import ContentError
+from holon_actors.serving import Catalog, NameNeeded, ServedFlow
+from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.units import parse_duration, parse_size
+
+__all__ = ["Endpoint", "RouteTable"]
+
+Fields = Mapping[str, str]
+_NO_FIELDS: Fields = {}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Endpoint:
+    """A flow at a path, with all that is known before a request comes."""
+
+    path: str  # with its fields in braces
+    methods: tuple[str, ...]
+    segments: tuple[Segment, ...]
+    served: ServedFlow
+    binding: Binding
+    results: ResultEncoder
+    sends_files: bool
+    status: int
+    limits: Limits | None  # None: the server's
+    timeout_s: float | None  # the same
+
+    @classmethod
+    def of(cls, served: ServedFlow, at: Route | str) -> Endpoint:
+        """Return the endpoint at a route, or at a plain path. There a pure flow also takes GET."""
+        if isinstance(at, Route):
+            path, segments, route = at.path, at.segments, at
+            methods: tuple[str, ...] = ("GET", "HEAD") if at.method == "GET" else (at.method,)
+        else:
+            path, segments, route = at, tuple(map(Segment, at.split("/")[1:])), None
+            methods = ("POST", "GET", "HEAD") if served.flow.meta.pure else ("POST",)
+        own = served.flow.meta.http
+        options = route or (own if isinstance(own, Route) else Route("/"))
+        if served.streams and options.status == 204:
+            raise ConfigError(f"route {options.pattern!r}: a stream cannot have the status 204")
+        return cls(
+            path=path,
+            methods=methods,
+            segments=segments,
+            served=served,
+            binding=Binding(served.flow, route),
+            results=result_encoder(served.flow),
+            sends_files=not served.streams and mentions(result_hint(served.flow), FileResponse),
+            status=int(options.status),
+            limits=None if options.max_body is None else Limits(parse_size(options.max_body)),
+            timeout_s=None if options.timeout is None else parse_duration(options.timeout),
+        )
+
+    def fields_in(self, parts: list[str]) -> Fields | None:
+        """Return the fields in the decoded segments of a path, or None if it is another path."""
+        count = len(self.segments)
+        if self.segments[-1].takes_rest and len(parts) > count:
+            parts = [*parts[: count - 1], "/".join(parts[count - 1 :])]
+        if len(parts) != count:
+            return None
+        found = {}
+        for (before, field, after, _), part in zip(self.segments, parts, strict=True):
+            if not field:
+                if part != before:
+                    return None
+            elif (
+                part.startswith(before) and part.endswith(after) and len(part) > len(before + after)
+            ):
+                found[field] = part[len(before) : len(part) - len(after)]
+            else:
+                return None
+        return found
+
+
+class RouteTable:
+    """The endpoints of a server. Raises `ConfigError` if two of them collide."""
+
+    def __init__(self, flows: Mapping[Any, Any] | list[Any]) -> None:
+        self.catalog = Catalog()
+        self._plain: dict[str, dict[str, Endpoint]] = {}  # by path and method
+        self._with_fields: list[Endpoint] = []  # the more specific ones first
+        self._all: list[Endpoint] = []
+        keyed = flows.items() if isinstance(flows, Mapping) else ((None, each) for each in flows)
+        for key, each in keyed:
+            self._add(key, each if isinstance(each, Flow) else flow(each))
+        self._with_fields.sort(key=_specificity)
+
+    def __iter__(self) -> Iterator[Endpoint]:
+        return iter(self._all)
+
+    def has(self, method: str, path: str) -> bool:
+        """Return whether a flow takes a method at exactly this path."""
+        return method in self._plain.get(path, ())
+
+    def find(self, method: str, path: str, raw_path: str) -> tuple[Endpoint, Fields] | None:
+        """Return the endpoint of a request, and the fields in its path. `raw_path` is not decoded,
+        so an encoded slash stays in its field. Raises `ContentError`.
+        """
+        endpoint = self._plain.get(path, _NO_ENDPOINTS).get(method)
+        if endpoint is not None and (not self._with_fields or "%2f" not in raw_path.lower()):
+            return endpoint, _NO_FIELDS
+        parts = _parts_of(raw_path)
+        for each in self._with_fields:
+            if method in each.methods and (fields := each.fields_in(parts)) is not None:
+                return each, fields
+        return None if endpoint is None else (endpoint, _NO_FIELDS)
+
+    def methods_at(self, path: str, raw_path: str) -> list[str]:
+        """Return the methods that some flow takes at a path."""
+        parts = _parts_of(raw_path)
+        matching = (each for each in self._with_fields if each.fields_in(parts) is not None)
+        found = [*self._plain.get(path, ()), *(name for each in matching for name in each.methods)]
+        return list(dict.fromkeys(found))
+
+    def _add(self, key: Route | str | None, made: Flow[Any, Any]) -> None:
+        own = made.meta.http
+        if own is False:
+            return
+        if isinstance(key, Route) or (key is not None and _is_pattern(key)):
+            route = key if isinstance(key, Route) else _with_options(key, own)
+            self._insert(Endpoint.of(self._served_at(route, made), route))
+        elif own is not None and not (key or "").startswith("/"):
+            route = own if isinstance(own, Route) else Route(own)
+            served = self.catalog.add(key, made) if key else self._served_at(route, made)
+            self._insert(Endpoint.of(served, route))
+        else:
+            self._add_at_name(key, made)
+
+    def _served_at(self, route: Route, made: Flow[Any, Any]) -> ServedFlow:
+        """Return a flow under its own name, or under that of its route if it has none to itself."""
+        name = made.meta.name
+        namesakes = [each for each in self.catalog if each.name == name]
+        for each in namesakes:
+            if each.flow is made:
+                return each
+        if all(each.version != made.meta.version for each in namesakes):
+            try:
+                return self.catalog.add(None, made)
+            except NameNeeded:
+                pass
+        if route.pattern in self.catalog.names:
+            raise ConfigError(f"two flows are at the route {route.pattern}")
+        return self.catalog.add(route.pattern, made)
+
+    def _add_at_name(self, path: str | None, made: Flow[Any, Any]) -> None:
+        name = None if path is None else path.strip("/") or None  # at the root it keeps its own
+        served = self.catalog.add(name, made)
+        at = f"/{served.name}" if path is None else "/" + path.lstrip("/")
+        before = self._plain.get(at, _NO_ENDPOINTS).get("POST")
+        if before is not None and not before.binding.is_declared:
+            if path is not None or before.served.version is None or served.version is None:
+                raise ConfigError(f"two flows at {at}: give each a path, or a version")
+            self._all.remove(before)  # of several versions, the last one is the usual one
+            for method in before.methods:
+                del self._plain[at][method]
+        self._insert(Endpoint.of(served, at))
+        if served.version is not None:
+            self._insert(Endpoint.of(served, f"{at}@{served.version}"))
+
+    def _insert(self, new: Endpoint) -> None:
+        has_fields = any(segment.field for segment in new.segments)
+        others = self._with_fields if has_fields else self._plain.get(new.path, {}).values()
+        for other in others:
+            shared = [method for method in new.methods if method in other.methods]
+            if shared and _shape(other) == _shape(new):
+                raise ConfigError(
+                    f"the routes {shared[0]} {other.path} of flow {other.served.name!r} and"
+                    f" {shared[0]} {new.path} of flow {new.served.name!r} collide"
+                )
+        self._all.append(new)
+        if has_fields:
+            self._with_fields.append(new)
+        else:
+            self._plain.setdefault(new.path, {}).update(dict.fromkeys(new.methods, new))
+
+
+_NO_ENDPOINTS: Mapping[str, Endpoint] = {}
+
+
+def _is_pattern(key: str) -> bool:
+    method, _, path = key.partition(" ")
+    return "{" in key or path.startswith("/") or (method in METHODS and bool(path))
+
+
+def _with_options(pattern: str, own: Route | str | None) -> Route:
+    """Return a route that has the options which a flow has declared."""
+    return replace(own, pattern=pattern) if isinstance(own, Route) else Route(pattern)
+
+
+def _parts_of(raw_path: str) -> list[str]:
+    try:
+        return [unquote(part, errors="strict") for part in raw_path.split("/")[1:]]
+    except UnicodeError:
+        raise ContentError("the path is not UTF-8") from None
+
+
+def _shape(endpoint: Endpoint) -> list[Segment]:
+    return [each._replace(field=each.field and "*") for each in endpoint.segments]
+
+
+def _specificity(endpoint: Endpoint) -> list[tuple[bool, bool, int]]:
+    """Sort text before a field with text around it, before a field, before the rest of a path."""
+    return [
+        (each.takes_rest, bool(each.field), -len(each.before + each.after))
+        for each in endpoint.segments
+    ]

@@ -1,0 +1,118 @@
+"""Finds out who makes a call, with a function of the user's. No failure of it admits a caller."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from holon_actors.errors import ConfigError, Rejected
+from holon_actors.flows import Flow, FlowOutputError, flow
+from holon_actors.flows.running import Origin, current_caller, current_origin
+from holon_actors.flows.shape import entry_of
+from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded
+from holon_actors.runtime.submission import submit_now
+from holon_actors.serving.call import Answer, Code
+from holon_actors.serving.errors import AuthenticationFailed, ServerDraining
+from holon_actors.util.headers import Headers
+
+__all__ = ["Authenticator", "Credentials"]
+
+TIMEOUT_S = 10.0
+RETRY_S = 1.0
+
+_log = logging.getLogger("holon_actors")
+
+
+class Credentials:
+    """What a client has presented. The `authenticate` function of a server receives it.
+
+    - `token`: the bearer token, or None.
+    - `headers`: the HTTP headers or the gRPC metadata, by their names in any case.
+    - `certificate`: the verified client certificate, as `ssl.SSLSocket.getpeercert` returns it, or
+      None. Over gRPC it has only the common name in "subject", and "subjectAltName".
+    """
+
+    __slots__ = ("certificate", "headers", "token")
+
+    def __init__(
+        self,
+        token: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        certificate: Mapping[str, Any] | None = None,
+    ) -> None:
+        self.token = token
+        self.headers: Mapping[str, str] = Headers(
+            {name.lower(): value for name, value in (headers or {}).items()}
+        )
+        self.certificate = certificate
+
+    def __repr__(self) -> str:
+        return f"<Credentials {'with' if self.token else 'without'} a token>"  # it is a secret
+
+
+class Authenticator:
+    """Runs the `authenticate` function as a flow, so that it can block and need resources."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        if not callable(function):
+            raise ConfigError(f"authenticate={function!r}: expected a function")
+        self.flow: Flow[Any, Any] = function if isinstance(function, Flow) else flow(function)
+        parameters = getattr(entry_of(self.flow).body, "parameters", None)
+        if parameters is not None and (parameters.shape == "none" or len(parameters.required) > 1):
+            name = self.flow.meta.name
+            raise ConfigError(f"authenticate={name}: it must take one parameter, the credentials")
+
+    async def identify(
+        self,
+        engine: Engine,
+        origin: Origin,
+        certificate: Mapping[str, Any] | None,
+        timeout: float | None,
+    ) -> str | Answer:
+        """Return the identity of the caller, or the answer that it gets in place of a result."""
+        scheme, _, token = origin.headers.get("authorization", "").partition(" ")
+        token = token.strip() if scheme.lower() == "bearer" else ""
+        credentials = Credentials(token or None, origin.headers, certificate)
+        limit_s = TIMEOUT_S if timeout is None or timeout <= 0 else min(timeout, TIMEOUT_S)
+        try:
+            identity = await self._submitted(engine, credentials, origin, limit_s)
+            if not isinstance(identity, str) or not identity:
+                reason = f"it must return a name or raise Unauthenticated, not {identity!r:.40}"
+                raise FlowOutputError(self.flow.meta.name, reason)
+        except Exception as error:  # noqa: BLE001  # the user's
+            return self._answer_to(error)
+        return identity
+
+    async def _submitted(
+        self, engine: Engine, credentials: Credentials, origin: Origin, limit_s: float
+    ) -> Any:
+        identity, before = current_caller.set(None), current_origin.set(origin)
+        try:
+            execution = submit_now(engine, self.flow, credentials, timeout=limit_s)
+        finally:
+            current_caller.reset(identity)
+            current_origin.reset(before)
+        try:
+            return await execution
+        except asyncio.CancelledError:
+            task = asyncio.current_task()
+            if task is not None and task.cancelling():
+                raise
+            raise FlowOutputError(self.flow.meta.name, "it was cancelled") from None
+
+    def _answer_to(self, error: Exception) -> Answer:
+        if isinstance(error, Rejected):
+            _log.info("a caller was rejected: %s: %r", type(error).__name__, str(error))
+            return Answer(Code.REJECTED, error=error)
+        if isinstance(error, EngineOverloaded):
+            return Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
+        if isinstance(error, EngineClosed):
+            return Answer(Code.DRAINING, error=ServerDraining(RETRY_S), retry_after=RETRY_S)
+        failed = AuthenticationFailed()
+        failed.__cause__ = error
+        if isinstance(error, TimeoutError):
+            _log.warning("authenticate did not finish in time: %s", error)
+            return Answer(Code.OVERLOADED, error=failed, retry_after=RETRY_S)
+        return Answer(Code.FAILED, error=failed)

@@ -1,0 +1,170 @@
+"""Files as inputs and results. HTTP streams them, and other protocols carry them as bytes."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import mimetypes
+import os
+import re
+import tempfile
+import weakref
+from pathlib import Path
+from typing import IO, Any
+
+from holon_actors.errors import ConfigError
+
+__all__ = ["FileResponse", "UploadFile"]
+
+BINARY = "application/octet-stream"
+SPOOL_BYTES = 1_000_000
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
+_CONTENT_TYPE = re.compile(r"[\w!#$&^.+-]+/[\w!#$&^.+-]+(\s?;[ -~]*)?", re.ASCII)
+
+
+class UploadFile:
+    """A file that a client has sent. A parameter of this type takes a file of a form, or the whole
+    body of a request. Above 1 MB it is kept on disk. A server deletes it when the call has ended.
+
+    - `filename`: the client's name for the file, without directories and control characters. It is
+      empty if the client has sent none.
+    - `content_type`: as the client has sent it.
+    - `file`: a binary file object.
+    - `size`: in bytes.
+
+    In a test, create one from bytes: `UploadFile(b"text", filename="notes.txt")`.
+    """
+
+    def __init__(
+        self, content: bytes = b"", *, filename: str = "", content_type: str = BINARY
+    ) -> None:
+        self.filename = base_name(filename)
+        self.content_type = content_type
+        self.file: IO[bytes] = io.BytesIO(content)
+        self.size = len(content)
+        self._path: str | None = None
+
+    def read(self, size: int = -1) -> bytes:
+        """Return the next `size` bytes, by default all the rest."""
+        return self.file.read(size)
+
+    def close(self) -> None:
+        """Release the memory or the temporary file."""
+        self.file.close()
+
+    def _append(self, data: bytes) -> None:
+        if self._path is None and self.size + len(data) > SPOOL_BYTES:
+            self.file.seek(0)
+            so_far = self.file.read()
+            # With a name, so that a worker process can open it.
+            self.file = tempfile.NamedTemporaryFile(prefix="holon-upload-")  # noqa: SIM115
+            self._path = self.file.name
+            weakref.finalize(self, self.file.close)
+            self.file.write(so_far)
+        self.file.write(data)
+        self.size += len(data)
+
+    def _digest(self) -> str:
+        self.file.seek(0)
+        digest = hashlib.sha256()
+        while chunk := self.file.read(SPOOL_BYTES):
+            digest.update(chunk)
+        self.file.seek(0)
+        return digest.hexdigest()
+
+    def __repr__(self) -> str:
+        return f"<UploadFile {self.filename!r}, {self.size} bytes>"
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        content = self.file.getvalue() if isinstance(self.file, io.BytesIO) else self._path
+        return _upload_of, (content, self.filename, self.content_type, self.file.tell())
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        from pydantic_core import core_schema  # noqa: PLC0415  # imported for the first hint
+
+        return core_schema.no_info_plain_validator_function(_as_upload)
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, schema: Any, handler: Any) -> dict[str, Any]:
+        return {"type": "string", "format": "binary", "contentMediaType": BINARY}
+
+
+def _as_upload(value: Any) -> UploadFile:
+    """Return a file with this content. A string is content too, and never a path."""
+    if isinstance(value, UploadFile):
+        return value
+    if not isinstance(value, bytes | str):
+        raise ValueError("expected a file")  # pydantic reports no other class
+    return UploadFile(value.encode() if isinstance(value, str) else value)
+
+
+def _upload_of(content: bytes | str, filename: str, content_type: str, at: int) -> UploadFile:
+    data = content if isinstance(content, bytes) else b""
+    made = UploadFile(data, filename=filename, content_type=content_type)
+    if isinstance(content, str):
+        made.file = Path(content).open("rb")  # noqa: SIM115  # closed with the object
+        made._path, made.size = content, os.fstat(made.file.fileno()).st_size
+        weakref.finalize(made, made.file.close)
+    made.file.seek(at)
+    return made
+
+
+def base_name(filename: str) -> str:
+    """Return the name of a file without directories and control characters."""
+    name = _CONTROL.sub("", filename).replace("\\", "/").rpartition("/")[2].strip()
+    return "" if name in (".", "..") else name
+
+
+class FileResponse:
+    """A result that an HTTP server sends as a file. gRPC and consumers send its bytes.
+
+    - `content_or_path`: the content as bytes, or a path as a `Path` or a string. The server sends a
+      path in pieces, and honours `Range`. Never pass a path that a caller has chosen.
+    - `content_type`: by default it is guessed from `filename` or the path.
+    - `filename`: makes a browser save the file under this name.
+
+    Raises `ConfigError` if a value is invalid.
+    """
+
+    def __init__(
+        self,
+        content_or_path: bytes | str | os.PathLike[str],
+        content_type: str | None = None,
+        filename: str | None = None,
+    ) -> None:
+        self.content: bytes | None = None
+        self.path: Path | None = None
+        if isinstance(content_or_path, bytes | bytearray | memoryview):
+            self.content = bytes(content_or_path)
+        elif isinstance(content_or_path, str | os.PathLike):
+            self.path = Path(content_or_path).absolute()
+        else:
+            kind = type(content_or_path).__name__
+            raise ConfigError(f"FileResponse: expected bytes or a path, got {kind}")
+        self.filename = None if filename is None else base_name(filename)
+        self.content_type = content_type or _type_of(self.filename or str(self.path or ""))
+        if not _CONTENT_TYPE.fullmatch(self.content_type):
+            raise ConfigError(f"FileResponse(content_type={content_type!r}): not a media type")
+
+    def read(self) -> bytes:
+        """Return the whole content. Raises `OSError` if the path cannot be read."""
+        return self.path.read_bytes() if self.path is not None else self.content or b""
+
+    def __repr__(self) -> str:
+        return f"<FileResponse {self.filename or self.path or self.content_type}>"
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        from pydantic_core import core_schema  # noqa: PLC0415  # imported for the first hint
+
+        return core_schema.is_instance_schema(cls)
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, schema: Any, handler: Any) -> dict[str, Any]:
+        return {"type": "string", "format": "binary"}
+
+
+def _type_of(name: str) -> str:
+    kind, compression = mimetypes.guess_type(name)
+    return kind if kind is not None and compression is None else BINARY

@@ -1,0 +1,201 @@
+"""Rewrites the core schema of a result's type into the one by which pydantic-core serializes it.
+
+Within a pydantic model, pydantic's own rules hold. Outside of one, values keep the forms that they
+have in `to_json.py`: a `timedelta` is seconds, bytes are base64, and a set is sorted. So a type
+that is used in both places has two definitions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime, time, timedelta
+from functools import partial
+from typing import Any
+
+from holon_actors.typed_values.core_schemas import with_parts
+from holon_actors.typed_values.json_records import ANY
+from holon_actors.typed_values.served_values import marked
+
+__all__ = ["BASE64", "ResultRules", "is_users"]
+
+Schema = dict[str, Any]
+
+BASE64 = "holon_base64"  # in the metadata of a schema whose bytes are sent in this way
+_OUTSIDE = "outside."  # in front of the name of a definition that is used outside of models
+_RECORDS = frozenset({"model", "dataclass", "typed-dict"})
+_OPEN = frozenset({"any", "callable", "function-plain", "is-subclass"})  # they take any value
+_OWN_FORMS: dict[str, Any] = {
+    "bytes": (bytes, bytearray, memoryview),
+    "datetime": datetime,
+    "time": time,
+    "timedelta": timedelta,
+    "set": (set, frozenset),
+    "frozenset": (set, frozenset),
+}
+
+
+class ResultRules:
+    """`schema` is the rewritten schema. `untyped` returns the JSON form of a value by its own type.
+    With `keeps_bytes`, bytes in a model that are no UTF-8 are marked and not an error.
+    """
+
+    def __init__(
+        self, declared: Any, untyped: Callable[[Any], Any], *, keeps_bytes: bool = False
+    ) -> None:
+        self._untyped = untyped
+        self._keeps_bytes = keeps_bytes
+        self.needs_pydantic = False  # else the untyped form is the same, and no slower
+        self.has_bytes = False  # there may be marked text in the output
+        self.has_open_union = False  # pydantic may pick the member that takes any value
+        self._given = {each["ref"]: each for each in declared.get("definitions", ())}
+        self._made: dict[str, Schema] = {}
+        self._bytes_mode = "utf8"
+        root = self._rewritten(declared["schema"] if self._given else declared, in_model=False)
+        definitions = list(self._made.values())
+        with_definitions = {"type": "definitions", "schema": root, "definitions": definitions}
+        self.schema: Schema = with_definitions if definitions else root
+
+    def serializer(self) -> Any:
+        """Return pydantic's `SchemaSerializer`."""
+        from pydantic_core import SchemaSerializer  # noqa: PLC0415  # imported for the first hint
+
+        try:
+            # Without this, a class is serialized by the schema that it was defined with.
+            return SchemaSerializer(self.schema, _use_prebuilt=False)
+        except TypeError:  # older versions
+            return SchemaSerializer(self.schema)
+
+    def _rewritten(self, schema: Schema, in_model: bool) -> Schema:
+        kind = schema["type"]
+        if kind == "definition-ref":
+            made = schema | {"schema_ref": self._defined(schema["schema_ref"], in_model)}
+        else:
+            in_model = in_model or kind == "model"
+            before = self._bytes_mode
+            if kind == "model":
+                self._bytes_mode = schema.get("config", {}).get("ser_json_bytes", "utf8")
+            made = dict(with_parts(_simplified(schema), partial(self._part, in_model)))
+            self._bytes_mode = before
+            if "ref" in made and not in_model:
+                made["ref"] = _OUTSIDE + made["ref"]
+        is_floats = kind == "list" and schema.get("items_schema", ANY)["type"] == "float"
+        self.needs_pydantic |= kind in _RECORDS or is_floats or "serialization" in schema
+        if made["type"] == "union":
+            self._order_choices(made)
+        if "serialization" in schema:
+            made["serialization"] = self._of_serializer(schema["serialization"], in_model)
+        elif (function := self._function_for(schema, in_model)) is not None:
+            made["serialization"] = {"type": "function-plain", "function": function}
+            if kind == "bytes" and not in_model:
+                made["metadata"] = {**made.get("metadata", {}), BASE64: True}
+        return made
+
+    def _part(self, in_model: bool, schema: Schema) -> Schema:
+        return self._rewritten(schema, in_model)
+
+    def _defined(self, ref: str, in_model: bool) -> str:
+        """Rewrite a definition once, and return its name."""
+        given = self._given[ref]
+        in_model = in_model or self._record_in(given).get("type") == "model"
+        name = ref if in_model else _OUTSIDE + ref
+        if name not in self._made:
+            self._made[name] = given  # it may refer to itself
+            self._made[name] = self._rewritten(given, in_model) | {"ref": name}
+        return name
+
+    def _of_serializer(self, serializer: Schema, in_model: bool) -> Schema:
+        """Rewrite the schemas in a serializer, such as that of the items of a `Sequence`."""
+        parts = {
+            key: self._rewritten(serializer[key], in_model or key == "return_schema")
+            for key in ("schema", "return_schema")
+            if key in serializer
+        }
+        return serializer | parts
+
+    def _function_for(self, schema: Schema, in_model: bool) -> Callable[[Any], Any] | None:
+        """Return what writes a value in place of pydantic, or None."""
+        kind = schema["type"]
+        if in_model:
+            if kind != "bytes" or not self._keeps_bytes or self._bytes_mode != "utf8":
+                return None
+            self.has_bytes = True
+            return partial(_checked, _OWN_FORMS["bytes"], _text_or_marked)
+        if "items_schema" in schema and _has_rules(schema["items_schema"]):
+            return None
+        classes = schema["cls"] if kind == "is-instance" else _OWN_FORMS.get(kind)
+        if classes is None and kind not in _OPEN:
+            return None
+        self.has_bytes |= kind not in ("datetime", "time", "timedelta")
+        return self._untyped if classes is None else partial(_checked, classes, self._untyped)
+
+    def _order_choices(self, union: Schema) -> None:
+        """Put members with more fields first: pydantic takes the first one that a value of a
+        subclass, or a dict with further keys, fits.
+        """
+
+        def size(choice: Any) -> int:
+            schema = choice[0] if isinstance(choice, tuple) else choice
+            self.has_open_union |= schema["type"] in _OPEN
+            record = self._record_in(schema)
+            while "fields" not in record and "schema" in record:
+                record = record["schema"]
+            return len(record.get("fields", ()))
+
+        union["choices"] = sorted(union["choices"], key=size, reverse=True)
+
+    def _record_in(self, schema: Schema) -> Schema:
+        """Return the model, dataclass or typed dict behind references and validators, or {}."""
+        while schema["type"] not in _RECORDS:
+            if schema["type"] == "definition-ref":
+                schema = self._given[schema["schema_ref"].removeprefix(_OUTSIDE)]
+            elif schema["type"] in ("function-after", "function-before", "function-wrap"):
+                schema = schema["schema"]
+            else:
+                return {}
+        return schema
+
+
+def is_users(serializer: Schema) -> bool:
+    """Return whether the `serialization` of a schema calls a function that the user has written."""
+    function = serializer.get("function")
+    module = getattr(getattr(function, "func", function), "__module__", None) or ""
+    return function is not None and not module.startswith(("pydantic.", "holon_actors."))
+
+
+def _simplified(schema: Schema) -> Schema:
+    """Return a schema by which pydantic would write values of any type as one by which it does
+    not.
+    """
+    if schema["type"] == "generator":
+        return {"type": "list", "items_schema": schema.get("items_schema", ANY)}
+    if schema["type"] == "call" and "arguments_schema" in schema["arguments_schema"]:
+        arguments = schema["arguments_schema"]["arguments_schema"]  # of a named tuple
+        ref = {"ref": schema["ref"]} if "ref" in schema else {}
+        return {"type": "tuple", "items_schema": [each["schema"] for each in arguments], **ref}
+    return schema
+
+
+def _has_rules(schema: Any) -> bool:
+    """Return whether a part of a schema has fields or a serializer."""
+    if isinstance(schema, list | tuple):
+        return any(map(_has_rules, schema))
+    if not isinstance(schema, dict):
+        return False
+    if schema.get("type") in (*_RECORDS, "definition-ref") or "serialization" in schema:
+        return True
+    return any(_has_rules(part) for key, part in schema.items() if key != "metadata")
+
+
+def _checked(classes: Any, write: Callable[[Any], Any], value: Any) -> Any:
+    if not isinstance(value, classes):
+        from pydantic_core import PydanticSerializationUnexpectedValue  # noqa: PLC0415
+
+        raise PydanticSerializationUnexpectedValue("another type")  # a union tries its next member
+    return write(value)
+
+
+def _text_or_marked(data: bytes) -> str:
+    try:
+        return bytes(data).decode()
+    except UnicodeDecodeError:
+        return marked(data)

@@ -1,0 +1,171 @@
+"""Results as they leave for other programs, over HTTP, over gRPC and from consumers.
+
+The declared type decides which fields leave, and under which names. pydantic-core does the work,
+with a serializer that is made once for a type (`result_rules.py`). If a result is not made of the
+declared classes, as a dict in place of a model, `result_fitting.py` first makes it so. What has no
+declared type, or does not fit it at all, is written by its own type, as in `to_json.py`.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import fields, is_dataclass
+from functools import cached_property, lru_cache
+from typing import Any, Optional
+
+from holon_actors.errors import ResultNotJson
+from holon_actors.typed_values.adapters import adapter_of
+from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.result_fitting import MISFIT, ResultFitting
+from holon_actors.typed_values.result_rules import ResultRules
+from holon_actors.typed_values.served_values import (
+    json_key,
+    marked,
+    served_json,
+    with_escapes,
+    without_marked,
+)
+from holon_actors.typed_values.to_json import in_order, plain
+
+__all__ = ["ResultEncoder"]
+
+_SCALARS = frozenset({str, int, float, bool, type(None)})
+_OPTIONS: dict[str, Any] = {"by_alias": True, "warnings": "error"}
+
+
+class ResultEncoder:
+    """Encodes the results that are declared as `hint`. Both methods raise `ResultNotJson`, which
+    names the place, and whatever a serializer of the user's raises.
+    """
+
+    def __init__(self, hint: Any) -> None:
+        self._schema = None if hint is Any else core_schema_of(hint)
+        rules = None if self._schema is None else ResultRules(self._schema, _untyped_text)
+        self._rules = rules if rules is not None and rules.needs_pydantic else None
+        if self._rules is not None:
+            self._to_json = self._rules.serializer().to_json
+            self._fitting = ResultFitting(self._rules.schema)
+            self._is_direct = self._fitting.direct_check(self._rules.has_open_union)
+
+    @property
+    def sent_schema(self) -> Any:
+        """The core schema of what is sent, or None if nothing is declared."""
+        return None if self._schema is None else ResultRules(self._schema, _untyped_text).schema
+
+    def json(self, value: Any) -> bytes:
+        """Return JSON text, in which bytes are base64 as `json_values` describes."""
+        rules = self._rules
+        if rules is None:
+            return _untyped_json(value)
+        if self._is_direct(value):
+            try:
+                text: bytes = self._to_json(value, by_alias=True, warnings="error")
+            except Exception:  # noqa: BLE001, S110  # `values` fits it, or raises the cause
+                pass
+            else:
+                return with_escapes(text) if rules.has_bytes else text
+        return _untyped_json(self.values(value))
+
+    def values(self, value: Any) -> Any:
+        """Return JSON values, with bytes, NaN and infinities as they are."""
+        if self._rules is None:
+            return _untyped(value)
+        serializer, has_bytes = self._for_values
+        if self._is_direct(value):
+            try:
+                found = serializer.to_python(value, mode="json", **_OPTIONS)
+            except Exception:  # noqa: BLE001, S110  # as above
+                pass
+            else:
+                return without_marked(found) if has_bytes else found
+        fitted = self._fitting.fit(value)
+        if fitted is MISFIT:
+            return _untyped(value)
+        options = _OPTIONS | {"warnings": False, "fallback": _untyped_text}
+        return without_marked(serializer.to_python(fitted, mode="json", **options))
+
+    @cached_property
+    def _for_values(self) -> tuple[Any, bool]:
+        rules = ResultRules(self._schema, _untyped_text, keeps_bytes=True)
+        return rules.serializer(), rules.has_bytes
+
+
+def core_schema_of(hint: Any) -> Any:
+    """Return pydantic's core schema for a hint, or None if there is none."""
+    adapter = adapter_of(hint, any_class=True)
+    if adapter is not None:
+        return adapter.core_schema
+    # A dataclass takes the permission for classes of any kind only from a type around it.
+    adapter = adapter_of(Optional[hint], any_class=True) if is_dataclass(hint) else None  # noqa: UP045
+    schema: Any = None if adapter is None else adapter.core_schema
+    if schema is not None and schema["type"] == "definitions":
+        return schema | {"schema": schema["schema"]["schema"]}
+    return schema and schema["schema"]
+
+
+@lru_cache(maxsize=512)
+def _encoder_of(cls: type) -> ResultEncoder:
+    return ResultEncoder(cls)
+
+
+def _untyped_json(value: Any) -> bytes:
+    if type(value) is int:  # the encoder takes long to begin
+        return b"%d" % value
+    try:
+        text = _ENCODER.encode(value)
+    except (TypeError, ValueError, RecursionError):  # NaN, a key that is no text, or a real error
+        text = served_json(_untyped(value))
+    # Half a surrogate pair, as in names of files, becomes its escape in JSON.
+    return with_escapes(text.encode("utf-8", "backslashreplace"))
+
+
+def _untyped_text(value: Any) -> Any:
+    """Return JSON values, with marked text for bytes."""
+    return value if type(value) in _SCALARS else _untyped(value, as_text=True)
+
+
+def _untyped(value: Any, *, as_text: bool = False) -> Any:
+    def walk(value: Any) -> Any:
+        if type(value) in _SCALARS:
+            return value
+        if isinstance(value, list | tuple):
+            return [walk(each) for each in value]
+        if isinstance(value, dict):
+            return {json_key(key): walk(each) for key, each in value.items()}
+        if type(value) is bytes:
+            return marked(value) if as_text else value
+        simpler = _simpler(value)
+        return simpler if isinstance(simpler, str) else walk(simpler)
+
+    try:
+        return walk(value)
+    except RecursionError:
+        raise ResultNotJson("$", "nested too deeply, or contains itself") from None
+    except ResultNotJson:
+        plain(value)  # it raises the same with the whole path
+        raise
+
+
+def _simpler(value: Any) -> Any:
+    """Return a value that JSON lacks as a list, a dict, bytes or a scalar. Its parts may remain."""
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    cls = type(value)
+    if hasattr(cls, "__pydantic_serializer__") and _encoder_of(cls)._rules is not None:
+        return _encoder_of(cls).values(value)
+    if is_dataclass(cls):
+        return {each.name: getattr(value, each.name) for each in fields(cls)}
+    if isinstance(value, Mapping):
+        return dict(value)
+    if isinstance(value, set | frozenset | deque):
+        return list(value) if isinstance(value, deque) else in_order(value)
+    return value.read() if isinstance(value, FileResponse) else plain(value)
+
+
+_ENCODER = json.JSONEncoder(
+    ensure_ascii=False,
+    allow_nan=False,
+    default=lambda value: marked(value) if type(value) is bytes else _simpler(value),
+)
