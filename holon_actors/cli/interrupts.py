@@ -13,7 +13,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from types import FrameType
 from typing import Any, NoReturn, TypeVar
 
@@ -26,7 +26,11 @@ T = TypeVar("T")
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
-def run_interruptible(body: Coroutine[Any, Any, T], notice: str = "cancelling") -> T:
+def run_interruptible(
+    body: Coroutine[Any, Any, T],
+    notice: str = "cancelling",
+    loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
+) -> T:
     """Run `body` on a new event loop and return its result. `notice` says what the first signal
     has begun; an empty one is not printed.
 
@@ -34,7 +38,7 @@ def run_interruptible(body: Coroutine[Any, Any, T], notice: str = "cancelling") 
     """
     interrupts = _Interrupts(notice)
     try:
-        with interrupts, asyncio.Runner() as runner:
+        with interrupts, asyncio.Runner(loop_factory=loop_factory) as runner:
             return runner.run(interrupts.guard(body))
     except BaseException as error:
         # After a signal, the signal is reported as the reason, whatever the body raises.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import sys
+from collections.abc import Callable
 from difflib import get_close_matches
 from importlib import import_module
 from importlib.abc import InspectLoader
@@ -17,6 +18,7 @@ from traceback import extract_tb
 from types import ModuleType, TracebackType
 from typing import Any
 
+from holon_actors.errors import ConfigError
 from holon_actors.flows._file_hints import GUARD, guarded_flows, other_kind
 from holon_actors.flows.flow import Flow
 from holon_actors.flows.from_file import name_module
@@ -66,6 +68,26 @@ def load_flows(where: str) -> dict[str, Flow[Any, Any]]:
     if not found:
         raise _why_none(source, module)
     return found
+
+
+def load_function(where: str) -> Callable[..., Any]:
+    """Return the function or flow that `FILE:NAME` or `MODULE:NAME` names. Raises `FlowLoadError`,
+    and `ConfigError` if there is no name.
+    """
+    source, name = _split(where)
+    if name is None:
+        raise ConfigError(f"{where!r} names no function: write FILE:NAME")
+    module = _load(source)
+    functions = {key: value for key, value in vars(module).items() if callable(value)}
+    if name in functions:
+        return functions[name]
+    own = [
+        key
+        for key, value in functions.items()
+        if getattr(value, "__module__", "") == module.__name__
+    ]
+    close = get_close_matches(name, own, n=1)
+    raise FlowNotFound(source, name, tuple(own), close[0] if close else None, "no function named")
 
 
 def _split(where: str) -> tuple[str, str | None]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,15 +11,11 @@ from typing import Any, NoReturn
 import msgpack
 
 from holon_actors.typed_values.files import FileResponse
-from holon_actors.typed_values.json_values import mark_bytes, read_float
+from holon_actors.typed_values.json_values import ContentError, finite_float, mark_bytes, read_float
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.served_values import with_bytes
 
 __all__ = ["BYTES", "JSON", "MSGPACK", "UNTYPED", "ContentError", "Format", "plain_json"]
-
-
-class ContentError(ValueError):
-    """The content is not in the format that it should have."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +31,7 @@ def _read_json(body: bytes, exact: bool) -> Any:
     try:
         text = _text_of(body)
         value = (_EXACT if exact else _PLAIN).decode(text)
-        if _may_overflow(text):
+        if not exact and _may_overflow(text):  # else it may be meant for a `Decimal`
             _FINITE.decode(text)
         if "\\u" in text:  # half a surrogate pair is no text, and nothing could store it
             json.dumps(value, ensure_ascii=False).encode()
@@ -74,19 +69,12 @@ _SHAPES = bytes.maketrans(b"123456789E", b"000000000e")
 _MANY_DIGITS = b"0" * 200
 
 
-def _finite(text: str) -> float:
-    number = float(text)
-    if math.isinf(number):
-        raise ContentError(f"the number {text:.40} is too large")
-    return number
-
-
 def _refuse(name: str) -> NoReturn:
     raise ValueError(f"{name} is not valid JSON")
 
 
 _PLAIN = json.JSONDecoder(parse_constant=_refuse)
-_FINITE = json.JSONDecoder(parse_float=_finite)
+_FINITE = json.JSONDecoder(parse_float=finite_float)
 _EXACT = json.JSONDecoder(parse_constant=_refuse, parse_float=read_float)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import TCPServer
 from typing import Any
@@ -43,7 +43,7 @@ class HealthServer:
         port: int,
         *,
         ready: Callable[[], bool],
-        metrics: Callable[[], str],
+        metrics: Callable[[], str | Awaitable[str]],
         host: str = "127.0.0.1",
     ) -> None:
         self._ready = ready
@@ -102,9 +102,19 @@ class HealthServer:
         answered = threading.Event()
         found: list[Any] = []
 
-        def turn() -> None:
-            found.append(ask())
+        def end(value: Any) -> None:
+            found.append(value)
             answered.set()
+
+        def turn() -> None:
+            value = ask()
+            if isinstance(value, Awaitable):
+                asking = asyncio.ensure_future(value)
+                asking.add_done_callback(
+                    lambda _: end(None if asking.cancelled() else asking.result())
+                )
+            else:
+                end(value)
 
         try:
             self._loop.call_soon_threadsafe(turn)

@@ -9,7 +9,7 @@ from holon_actors.actors.metrics import read_system
 from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
-__all__ = ["METRICS", "metrics_text", "read_flows"]
+__all__ = ["METRICS", "metrics_text", "read_flows", "readings_of"]
 
 CALLS = Metric(
     "holon_flow_calls_total",
@@ -31,6 +31,13 @@ def metrics_text(
     """Return the counts of a server's flows as Prometheus text, with all metrics of the actor
     systems that it uses.
     """
+    return readings_of(statistics, systems).text()
+
+
+def readings_of(
+    statistics: Mapping[str, FlowStatistics], systems: Iterable[ActorSystem]
+) -> Readings:
+    """Return the values that `metrics_text` writes."""
     readings = Readings()
     readings.declare(*METRICS)
     read_flows(statistics, readings)
@@ -38,7 +45,7 @@ def metrics_text(
         found = read_system(system)
         found.drop(*METRICS)  # those of all servers on the system, this one included
         readings.take(found)
-    return readings.text()
+    return readings
 
 
 def read_flows(statistics: Mapping[str, FlowStatistics], readings: Readings) -> None:

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
+from typing import TypeVar
 
 __all__ = ["whole"]
 
+T = TypeVar("T")
 
-async def whole(step: Awaitable[object]) -> None:
+
+async def whole(step: Awaitable[T]) -> T:
     """Await a short step. A cancellation is raised only after its end.
 
     A listener whose start is cancelled midway cannot be closed, in asyncio and in gRPC.
     """
     task = asyncio.ensure_future(step)
     try:
-        await asyncio.shield(task)
+        return await asyncio.shield(task)
     except asyncio.CancelledError:
         await asyncio.gather(task, return_exceptions=True)
         raise

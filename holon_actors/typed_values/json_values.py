@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import base64
 import json
+import math
 import re
 from decimal import Decimal
 from typing import Any
@@ -28,6 +29,18 @@ _ESCAPED = re.compile(
 _DIGITS = "\udcfd"
 _DIGITS_IN_JSON = re.compile(r'"\\udcfd([^"]*)"')
 _MARKED = re.compile(f"(?:{MARK}|{re.escape(_MARK_IN_JSON)})(.)")
+
+
+class ContentError(ValueError):
+    """The content is not in the format that it should have."""
+
+
+def finite_float(text: str) -> float:
+    """Return the number in a text. Raises `ContentError` if no float is as large."""
+    number = float(text)
+    if math.isinf(number):
+        raise ContentError(f"the number {text:.40} is too large")
+    return number
 
 
 class JsonFloat(float):
@@ -99,14 +112,14 @@ def escape_bytes(json_text: str) -> str:
 
 
 def without_marks(value: Any) -> Any:
-    """Return a JSON value with plain floats and texts."""
+    """Return a JSON value with plain floats and texts. Raises `ContentError`."""
     kind = type(value)
     if kind is dict:
         return {without_marks(key): without_marks(item) for key, item in value.items()}
     if kind is list:
         return [without_marks(item) for item in value]
     if kind is JsonFloat:
-        return float(value)
+        return finite_float(value.text)
     return value[len(MARK) :] if kind is str and value.startswith(MARK) else value
 
 

@@ -53,7 +53,7 @@ async def test_a_result_has_its_computed_fields_and_fits_its_schema() -> None:
     assert found == [{"side": 3, "size": {"area": 9}}]
     jsonschema.validate(found, boxes.output_schema())
     async with GrpcServer(flows=[boxes]) as other, GrpcClient(other.address) as caller:
-        assert await caller.call("boxes", 3) == [{"secret": None, **found[0]}]
+        assert await caller.call("boxes", 3) == found
 
 
 def test_an_input_needs_its_excluded_fields_and_has_no_computed_ones() -> None:

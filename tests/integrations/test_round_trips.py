@@ -57,13 +57,15 @@ def reverse(file: File) -> File:
 @pytest.mark.system
 @pytest.mark.parametrize("served", [same_team, either])
 @pytest.mark.parametrize("way", [(HttpServer, HttpClient), (GrpcServer, GrpcClient)])
-async def test_models_have_the_names_of_their_schema_also_in_stored_answers(
+async def test_models_are_read_and_sent_by_their_aliases_also_in_stored_answers(
     way: Any, served: Any
 ) -> None:
-    validate(TEAM, served.output_schema())
+    validate(TEAM, served.input_schema())
+    ada = {"firstName": "Ada", "age": 36, "city": "London"}
+    sent = {"allMembers": [ada], "roles": {"lead": ada}}
     async with way[0](flows={"it": served}) as server, way[1](server.address) as client:
         for key in (None, "k", "k"):
-            assert await client.call("it", Team.model_validate(TEAM), idempotency_key=key) == TEAM
+            assert await client.call("it", Team.model_validate(TEAM), idempotency_key=key) == sent
 
 
 @pytest.mark.system

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from dataclasses import replace
 from pathlib import PurePath
 from typing import Any
 
@@ -108,7 +109,9 @@ def service_name(target: str, name: str | None) -> str:
     return name or PurePath(target.partition(":")[0]).stem
 
 
-def serve_node(target: str, *, port_option: str = "--port", **options: Any) -> None:
+def serve_node(
+    target: str, *, port_option: str = "--port", uvloop: bool = False, **options: Any
+) -> None:
     """Run a node until a signal comes. `port_option` is what the command calls its port."""
     serving = ServingOptions(**{name: options.pop(name) for name in SERVING})
     where = strongest(click.get_current_context(), "port", "bind")
@@ -135,7 +138,7 @@ def serve_node(target: str, *, port_option: str = "--port", **options: Any) -> N
         )
 
     with refusals_of_node():
-        serve(make, serving, describe)
+        serve(make, replace(serving, service=service), describe, uvloop=uvloop)
 
 
 @contextmanager

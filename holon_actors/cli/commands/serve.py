@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import logging
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -15,10 +16,11 @@ from holon_actors.cli.commands.node import (
     node_options,
     refusals_of_node,
     serve_node,
+    service_name,
 )
 from holon_actors.cli.options.configuration import option, strongest
-from holon_actors.cli.options.params import HOST_PORT
-from holon_actors.cli.servers.served_flows import flows_to_serve
+from holon_actors.cli.options.protocols import ProtocolOptions, protocol_options
+from holon_actors.cli.servers.served_flows import flows_and_authenticator
 from holon_actors.cli.servers.serving import (
     SERVING,
     Announcement,
@@ -28,30 +30,16 @@ from holon_actors.cli.servers.serving import (
 )
 
 if TYPE_CHECKING:
-    import ssl
-
-    from holon_actors.cli.servers.server_group import ProtocolServer, ServerGroup
+    from holon_actors.cli.servers.process_group import ProcessGroup
+    from holon_actors.cli.servers.served_process import ServedProcess
+    from holon_actors.cli.servers.server_group import ServerGroup
 
 __all__ = ["command"]
-
-Address = tuple[str, int]
-Files = tuple[str, str, str | None]  # a certificate, its key, and the authorities of clients
 
 
 @click.command(name="serve")
 @click.argument("target", metavar="FILE[:FLOW]")
-@option(
-    "--http",
-    type=HOST_PORT,
-    metavar="[HOST:]PORT",
-    help="Serve over HTTP on this port. HOST defaults to loopback.",
-)
-@option(
-    "--grpc",
-    type=HOST_PORT,
-    metavar="[HOST:]PORT",
-    help="Serve over gRPC on this port. HOST defaults to loopback.",
-)
+@protocol_options
 @click.option(
     "--mesh",
     "port",
@@ -60,191 +48,149 @@ Files = tuple[str, str, str | None]  # a certificate, its key, and the authoriti
     help="Serve as a mesh node on this loopback port; 0 picks a free port.",
 )
 @option(
-    "--tokens",
-    metavar="TOKENS",
-    help="Comma-separated bearer tokens. HTTP and gRPC clients must send one of them.",
+    "--processes",
+    type=click.IntRange(1),
+    metavar="N",
+    help="Serve from N supervised processes. SIGHUP then loads new code without losing a call.",
 )
-@click.option(
-    "--cors",
-    multiple=True,
-    metavar="ORIGIN",
-    help="Allow cross-origin HTTP requests from ORIGIN (repeatable).",
-)
-@click.option(
-    "--tls-cert",
-    type=click.Path(exists=True),
-    metavar="FILE",
-    help="TLS certificate in PEM format. Requires --tls-key.",
-)
-@click.option(
-    "--tls-key",
-    type=click.Path(exists=True),
-    metavar="FILE",
-    help="TLS private key in PEM format. Requires --tls-cert.",
-)
-@click.option(
-    "--tls-clients",
-    type=click.Path(exists=True),
-    metavar="FILE",
-    help="Require client certificates issued by one of the CAs in FILE (mutual TLS).",
-)
-@click.option("--access-log", is_flag=True, help="Log every HTTP request.")
 @click.option("--proto", is_flag=True, help="Print the gRPC .proto file for the flows and exit.")
 @click.option(
     "--reload/--no-reload",
     help="Restart the server when a Python file in or below FILE's directory changes.",
     default=False,
 )
+@click.option(
+    "--uvloop/--no-uvloop",
+    help="Use uvloop if it is installed, which is the default.",
+    default=True,
+)
 @node_options
 @serving_options
 def command(
-    target: str,
-    http: Address | None,
-    grpc: Address | None,
-    tokens: str | None,
-    cors: tuple[str, ...],
-    tls_cert: str | None,
-    tls_key: str | None,
-    tls_clients: str | None,
-    access_log: bool,
-    proto: bool,
-    reload: bool,
-    **options: Any,
+    target: str, processes: int | None, proto: bool, reload: bool, uvloop: bool, **options: Any
 ) -> None:
     """Serve the flows of a file over HTTP, gRPC or the mesh.
 
     Runs until SIGTERM or Ctrl-C, then shuts down gracefully. All protocols share one engine. `holon
     node` is a shorthand for serving the mesh only.
     """
+    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # not for --help
+
+    protocols = ProtocolOptions.taken_from(options)
     if proto:
-        click.echo(_proto_of(target), nl=False)
+        _print_proto(target, protocols)
         return
     mesh = strongest(click.get_current_context(), "port", "bind")
     if len(mesh) > 1:
         raise click.UsageError("specify either --mesh or --bind")
-    if not (http or grpc or mesh):
+    if not (protocols.http or protocols.grpc or mesh):
         raise click.UsageError("specify at least one of --http PORT, --grpc PORT and --mesh PORT")
-    allowed = _tokens_of(tokens)
-    if allowed and http is None and grpc is None:
-        raise click.UsageError("--tokens is for --http and --grpc; the mesh uses keys instead")
-    tls = _tls_of(tls_cert, tls_key, tls_clients)
-    if reload:
+    if processes is not None and mesh:
+        raise click.UsageError(
+            "--processes does not work with --mesh or --bind: start several nodes instead"
+        )
+    protocols.check()
+    process = ServedProcess.of_environment()
+    if reload and process is None:
         from holon_actors.cli.servers.reloading import serve_again  # noqa: PLC0415  # for development
 
         serve_again(target)
-        return
-    if http is None and grpc is None:
-        serve_node(target, port_option="--mesh", **options)
-        return
-    flows = flows_to_serve(target)
-    serving = ServingOptions(**{name: options.pop(name) for name in SERVING})
+    elif protocols.http is None and protocols.grpc is None:
+        serve_node(target, port_option="--mesh", uvloop=uvloop, **options)
+    elif processes is not None and process is None:
+        _supervise(processes, service_name(target, options["name"]), protocols, options)
+    else:
+        _serve(target, protocols, process, options, has_mesh=bool(mesh), uvloop=uvloop)
 
+
+def _serve(
+    target: str,
+    protocols: ProtocolOptions,
+    process: ServedProcess | None,
+    options: dict[str, Any],
+    *,
+    has_mesh: bool,
+    uvloop: bool,
+) -> None:
+    from holon_actors.cli.servers.served_process import SupervisedGroup  # noqa: PLC0415
+    from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # not for --help
+    from holon_actors.runtime import Engine  # noqa: PLC0415  # as above
+
+    flows, authenticate = flows_and_authenticator(target, protocols.authenticate)
+    names = sorted({flow.meta.name for flow in flows})
+    serving = ServingOptions(**{name: options.pop(name) for name in SERVING})
     members = options.pop("store_members")
+    service = service_name(target, options["name"])
+    serving = replace(serving, service=service)
 
     @asynccontextmanager
     async def make() -> AsyncIterator[ServerGroup]:
-        from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # not for --help
-        from holon_actors.runtime import Engine  # noqa: PLC0415  # as above
-
         most = options["max_concurrency"]
         engine = Engine(max_concurrency=most, queue_size=most)
         async with kept_answers(target, members, options) as store:
-            common = {
-                "flows": flows,
-                "engine": engine,
-                "idempotency_store": store,
-                "tokens": allowed,
-                "drain_delay": options["drain_delay"] or 0.0,
-            }
-            found: dict[str, ProtocolServer] = {}
-            if http is not None:
-                found["http"] = _http(http, tls, common, cors=cors, access_log=access_log)
-            if grpc is not None:
-                found["grpc"] = _grpc(grpc, tls, common)
-            if mesh:
+            found = protocols.servers(
+                process,
+                service,
+                flows=flows,
+                engine=engine,
+                idempotency_store=store if store is not None or process is None else process.store,
+                authenticate=authenticate,
+                drain_delay=options["drain_delay"] or 0.0,
+            )
+            if has_mesh:
                 found["mesh"] = make_node(target, flows, engine=engine, store=store, **options)
-            async with ServerGroup(engine, found) as servers:
-                yield servers
+            group = ServerGroup(engine, found)
+            if process is not None:
+                group = SupervisedGroup(engine, found, process, names, serving.drain_timeout)
+            async with group:
+                yield group
 
-    names = sorted({flow.meta.name for flow in flows})
+    def describe(group: ServerGroup) -> Announcement:
+        return _announcement(group.addresses, names, service, group.instance or options["instance"])
+
     with refusals_of_node():
-        serve(make, serving, lambda servers: _announcement(servers, names))
+        if process is None:
+            serve(make, serving, describe, uvloop=uvloop)
+        else:  # the supervising process has the health checks, and does the talking
+            serve(make, replace(serving, health=None), None, uvloop=uvloop)
 
 
-def _announcement(servers: ServerGroup, names: list[str]) -> Announcement:
-    lines = [f"  {protocol} at {address}" for protocol, address in servers.addresses.items()]
+def _supervise(
+    count: int, service: str, protocols: ProtocolOptions, options: dict[str, Any]
+) -> None:
+    from holon_actors.cli.servers.process_group import ProcessGroup  # noqa: PLC0415  # not for --help
+
+    serving = ServingOptions.of(options)
+    stop_s = serving.drain_timeout + (options["drain_delay"] or 0.0)
+
+    def describe(group: ProcessGroup) -> Announcement:
+        schemes = {"http": "http://" if protocols.tls_cert is None else "https://", "grpc": ""}
+        addresses = {}
+        for protocol, scheme in schemes.items():
+            if (address := getattr(protocols, protocol)) is not None:
+                host = f"[{address[0]}]" if ":" in address[0] else address[0]
+                addresses[protocol] = f"{scheme}{host}:{group.ports[protocol]}"
+        said = _announcement(addresses, group.flows, service, options["instance"])
+        pids = ", ".join(map(str, group.pids))
+        return Announcement(f"{said.text}\n  processes {pids}", said.fields | {"pids": group.pids})
+
+    serve(lambda: ProcessGroup(count, protocols.http, protocols.grpc, stop_s), serving, describe)
+
+
+def _announcement(
+    addresses: dict[str, str], flows: list[str], service: str, instance: str | None
+) -> Announcement:
+    lines = [f"  {protocol} at {address}" for protocol, address in addresses.items()]
+    address = addresses.get("mesh") or next(iter(addresses.values()))
+    instance = instance or f"{socket.gethostname()}-{address.rpartition(':')[2]}"
+    fields = {"node": service, "instance": instance, "address": address, **addresses}
     return Announcement(
-        "\n".join([f"serving {', '.join(names)}", *lines]), {**servers.addresses, "flows": names}
+        "\n".join([f"serving {', '.join(flows)}", *lines]), fields | {"flows": flows}
     )
 
 
-def _tokens_of(text: str | None) -> list[str]:
-    """Return the bearer tokens. Raises `UsageError` if there are none in the text: an empty file of
-    secrets must not open the server to everybody.
-    """
-    if text is None:
-        return []
-    tokens = [token.strip() for token in text.split(",") if token.strip()]
-    if not tokens:
-        raise click.UsageError("--tokens, HOLON_TOKENS or the token file is empty")
-    return tokens
-
-
-def _tls_of(certificate: str | None, key: str | None, clients: str | None) -> Files | None:
-    """Return the files, if they are a certificate and its key. Raises `UsageError`."""
-    if (certificate is None) != (key is None):
-        raise click.UsageError("--tls-cert and --tls-key must be used together")
-    if certificate is None or key is None:
-        if clients is not None:
-            raise click.UsageError("--tls-clients needs --tls-cert and --tls-key")
-        return None
-    try:
-        _context_of((certificate, key, None))
-    except OSError as error:  # `SSLError` is one
-        text = f"--tls-cert {certificate!r}, --tls-key {key!r}: not a PEM certificate and its key"
-        raise click.UsageError(f"{text} ({error.strerror or error})") from error
-    files = certificate, key, clients
-    try:
-        _context_of(files)
-    except OSError as error:
-        text = f"--tls-clients {clients!r}: no PEM certificates found ({error.strerror or error})"
-        raise click.UsageError(text) from error
-    return files
-
-
-def _context_of(files: Files) -> ssl.SSLContext:
-    import ssl  # noqa: PLC0415  # rarely needed
-
-    certificate, key, clients = files
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    context.load_cert_chain(certificate, key, password="")  # a server cannot ask for one
-    if clients is not None:
-        context.load_verify_locations(clients)
-        context.verify_mode = ssl.CERT_REQUIRED
-    return context
-
-
-def _http(
-    address: Address, tls: Files | None, common: dict[str, Any], **options: Any
-) -> ProtocolServer:
-    from holon_actors.integrations.http import HttpServer  # noqa: PLC0415  # an extra
-
-    host, port = address
-    context = None if tls is None else _context_of(tls)
-    if options["access_log"]:
-        logging.getLogger("holon_actors.access").setLevel(logging.INFO)  # whatever --log-level says
-    return HttpServer(host=host, port=port, tls=context, **common, **options)
-
-
-def _grpc(address: Address, tls: Files | None, common: dict[str, Any]) -> ProtocolServer:
-    from holon_actors.integrations.grpc import GrpcServer, server_credentials  # noqa: PLC0415
-
-    credentials = None if tls is None else server_credentials(*tls)
-    host, port = address
-    return GrpcServer(host=host, port=port, credentials=credentials, **common)
-
-
-def _proto_of(target: str) -> str:
+def _print_proto(target: str, protocols: ProtocolOptions) -> None:
     from holon_actors.integrations.grpc import proto_of  # noqa: PLC0415  # an extra
 
-    return proto_of(flows_to_serve(target))
+    flows, _ = flows_and_authenticator(target, protocols.authenticate)
+    click.echo(proto_of(flows, lock=protocols.proto_lock), nl=False)

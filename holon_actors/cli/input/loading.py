@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from inspect import Parameter
 from pathlib import Path
@@ -12,6 +12,7 @@ from typing import Any
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.flows import Flow, load_flow, load_flows
+from holon_actors.flows.loading import load_function
 
 __all__ = ["input_when_none_given", "load_all", "load_for", "load_one"]
 
@@ -30,6 +31,12 @@ def load_all(target: str) -> dict[str, Flow[Any, Any]]:
     """Return the flow that `target` names, or all flows of the file. Raises FlowLoadError."""
     with _importing(target):
         return load_flows(target)
+
+
+def load_callable(target: str) -> Callable[..., Any]:
+    """Return the function or flow that `FILE:NAME` names. Raises FlowLoadError."""
+    with _importing(target):
+        return load_function(target)
 
 
 def load_for(target: str, names: Sequence[str | None]) -> list[Flow[Any, Any]]:

@@ -42,6 +42,7 @@ VARIABLES = {
     "--max-concurrency": "HOLON_MAX_CONCURRENCY",
     "--members": "HOLON_MEMBERS",
     "--name": "HOLON_NAME",
+    "--processes": "HOLON_PROCESSES",
     "--redis": "HOLON_REDIS_URL",
     "--security": "HOLON_SECURITY",
     "--tokens": "HOLON_TOKENS",

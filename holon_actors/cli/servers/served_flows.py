@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pkgutil import iter_modules
 from typing import Any
 
-from holon_actors.cli.input.loading import load_all, load_one
+from holon_actors.cli.input.loading import load_all, load_callable, load_one
 from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.loading_errors import NoFlows
 
-__all__ = ["flow_to_call", "flows_of_packages", "flows_to_serve"]
+__all__ = ["flow_to_call", "flows_and_authenticator", "flows_of_packages", "flows_to_serve"]
 
 
 def flows_to_serve(target: str) -> list[Flow[Any, Any]]:
@@ -23,6 +23,19 @@ def flows_to_serve(target: str) -> list[Flow[Any, Any]]:
     """
     found = load_all(target)
     return [flow if _was_named(flow) else flow.with_meta(name=name) for name, flow in found.items()]
+
+
+def flows_and_authenticator(
+    target: str, authenticate: str | None
+) -> tuple[list[Flow[Any, Any]], Callable[..., Any] | None]:
+    """Return the flows of `target`, and the function that `FILE:NAME` names. That one is not
+    served, even if it is a flow of the same file. Raises FlowLoadError.
+    """
+    flows = flows_to_serve(target)
+    if authenticate is None:
+        return flows, None
+    function = load_callable(authenticate)
+    return [flow for flow in flows if flow.body is not getattr(function, "body", None)], function
 
 
 def flow_to_call(target: str) -> Flow[Any, Any]:

@@ -12,7 +12,8 @@ from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
 from holon_actors.serving import FlowStatistics
 from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle
-from holon_actors.serving.metrics import metrics_text
+from holon_actors.serving.metrics import readings_of
+from holon_actors.telemetry.metric_values import Readings
 
 __all__ = ["ProtocolServer", "ServerGroup"]
 
@@ -47,6 +48,11 @@ class ServerGroup(Lifecycle):
         return {name: _address_of(server) for name, server in self._by_protocol.items()}
 
     @property
+    def instance(self) -> str | None:
+        """The name of this replica in the mesh, if it is in one."""
+        return next((each.instance for each in self._servers if isinstance(each, MeshNode)), None)
+
+    @property
     def ready(self) -> bool:
         """True while all servers take calls."""
         return all(server.ready for server in self._servers)
@@ -58,16 +64,18 @@ class ServerGroup(Lifecycle):
 
     def metrics(self) -> str:
         """Return the counts of all servers together, as Prometheus text."""
+        return self.readings().text()
+
+    def readings(self) -> Readings:
+        """Return the counts of all servers together."""
         names = sorted({name for server in self._servers for name in server.statistics})
-        return metrics_text(
-            {
-                name: FlowStatistics.total(
-                    server.statistics[name] for server in self._servers if name in server.statistics
-                )
-                for name in names
-            },
-            self.systems,
-        )
+        totals = {
+            name: FlowStatistics.total(
+                server.statistics[name] for server in self._servers if name in server.statistics
+            )
+            for name in names
+        }
+        return readings_of(totals, self.systems)
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Stop accepting calls on all servers, and wait for those in flight. Returns the number

@@ -10,7 +10,7 @@ import asyncio
 import json
 import logging
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
@@ -54,6 +54,7 @@ class ServingOptions:
     traces: str | None = None  # the URL of a collector
     trace_sample: float = 0.01
     as_json: bool = False
+    service: str | None = None  # the name in traces, in place of those of the actor systems
 
     @classmethod
     def of(cls, options: Mapping[str, Any]) -> ServingOptions:
@@ -61,7 +62,7 @@ class ServingOptions:
         return cls(**{name: options[name] for name in SERVING})
 
 
-SERVING = tuple(field.name for field in fields(ServingOptions))
+SERVING = tuple(field.name for field in fields(ServingOptions) if field.name != "service")
 
 
 @dataclass(frozen=True)
@@ -81,7 +82,7 @@ class Server(Protocol):
     @property
     def systems(self) -> tuple[ActorSystem, ...]: ...
 
-    def metrics(self) -> str: ...
+    def metrics(self) -> str | Awaitable[str]: ...
 
     async def serve_forever(self) -> NoReturn: ...
 
@@ -147,28 +148,41 @@ def serving_options(function: F) -> F:
 def serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    describe: Callable[[Any], Announcement],
+    describe: Callable[[Any], Announcement] | None,
+    *,
+    uvloop: bool = False,
 ) -> None:
     """Run a server until a signal comes, and exit with the right code. `describe(server)`
-    returns what to print once the server has started.
+    returns what to print once the server has started; without it, nothing is printed. With
+    `uvloop`, that is used if it is installed.
     """
     with _logging(options):
-        abandoned = run_interruptible(_serve(make, options, describe), "draining")
+        notice, loop = "" if describe is None else "draining", _uvloop() if uvloop else None
+        abandoned = run_interruptible(_serve(make, options, describe), notice, loop)
     if abandoned:
         click.get_current_context().exit(ExitCode.FAILED)
+
+
+def _uvloop() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    try:
+        import uvloop  # noqa: PLC0415  # an extra
+    except ImportError:
+        return None
+    return uvloop.new_event_loop
 
 
 async def _serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    describe: Callable[[Any], Announcement],
+    describe: Callable[[Any], Announcement] | None,
 ) -> int:
     async with (
         make() as server,
         _traces(server, options),
         _health(server, options.health) as health,
     ):
-        announce(describe(server), health, as_json=options.as_json)
+        if describe is not None:
+            announce(describe(server), health, as_json=options.as_json)
         try:
             await server.serve_forever()
         except asyncio.CancelledError:
@@ -176,7 +190,7 @@ async def _serve(
             assert task is not None
             task.uncancel()  # the signal asks for a drain
         abandoned = await server.drain(options.drain_timeout)
-        if abandoned:
+        if abandoned and server.systems:  # else its processes have logged it
             _logger.warning("calls cancelled at the drain timeout: %d", abandoned)
     await _end_tasks()
     return abandoned
@@ -214,7 +228,9 @@ async def _traces(server: Server, options: ServingOptions) -> AsyncIterator[None
         return
     from holon_actors.viz import TraceRecorder  # noqa: PLC0415  # rarely wanted
 
-    recorder = TraceRecorder(*systems, sample=options.trace_sample, otlp=options.traces)
+    recorder = TraceRecorder(
+        *systems, sample=options.trace_sample, otlp=options.traces, service=options.service
+    )
     recorder.start()
     try:
         yield

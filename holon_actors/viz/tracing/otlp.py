@@ -40,7 +40,8 @@ class OtlpExporter:
     queue is done by a thread.
     """
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, service: str | None = None) -> None:
+        self._service = service
         path = "" if url.rstrip("/").endswith("/v1/traces") else "/v1/traces"
         self._exporter = sender_class()(url.rstrip("/") + path)
         self._resources: dict[str, Any] = {}  # by the name of the system
@@ -95,7 +96,9 @@ class OtlpExporter:
         kinds = {"served": SpanKind.SERVER, "call": SpanKind.CLIENT, "message": SpanKind.CONSUMER}
         resource = self._resources.get(span.system)
         if resource is None:
-            resource = self._resources[span.system] = Resource({"service.name": span.system})
+            resource = self._resources[span.system] = Resource(
+                {"service.name": self._service or span.system}
+            )
 
         def context(span_id: str) -> SpanContext:
             flags = TraceFlags(TraceFlags.SAMPLED)

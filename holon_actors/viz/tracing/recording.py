@@ -48,6 +48,7 @@ class TraceRecorder:
     - `sample`: the share of traces that are recorded, from 0 to 1, decided where a trace starts
       (head sampling).
     - `otlp`: the URL of a collector, such as "http://127.0.0.1:4318". Needs the extra `viz`.
+    - `service`: the `service.name` that the collector gets; by default the name of each system.
     - `exporter`: any other object that receives the spans, see `SpanExporter`.
     - `file`: a file for Perfetto or `chrome://tracing`, written when the recorder stops.
 
@@ -61,6 +62,7 @@ class TraceRecorder:
         otlp: str | None = None,
         exporter: SpanExporter | None = None,
         file: str | os.PathLike[str] | None = None,
+        service: str | None = None,
     ) -> None:
         if not systems or not all(isinstance(system, ActorSystem) for system in systems):
             raise ConfigError("TraceRecorder(system): expected an actor system to record")
@@ -73,6 +75,7 @@ class TraceRecorder:
         self._given = [] if exporter is None else [exporter]
         self._exporters: list[SpanExporter] = []  # since the last start
         self._otlp = otlp
+        self._service = service
         self._is_recording = self._has_warned = False
         if otlp is not None:
             sender_class()
@@ -93,7 +96,9 @@ class TraceRecorder:
         for system in self._systems:
             if system._tracer is not None:
                 raise ConfigError(f"the traces of {system.name} are already being recorded")
-        self._exporters = self._given + ([] if self._otlp is None else [OtlpExporter(self._otlp)])
+        self._exporters = self._given + (
+            [] if self._otlp is None else [OtlpExporter(self._otlp, self._service)]
+        )
         self._is_recording = True
         for system in self._systems:
             clock = system._dispatcher.clock

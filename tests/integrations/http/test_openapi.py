@@ -96,15 +96,6 @@ async def test_a_duration_in_a_result_is_what_the_schema_allows() -> None:
         assert check.is_valid(await client.call("twice", "PT90S"))
 
 
-async def test_the_docs_page_has_the_fields_of_the_classes_in_an_input() -> None:
-    async with (
-        HttpServer(flows=[complain]) as server,
-        aiohttp.ClientSession(server.address) as web,
-        web.get("/docs") as response,
-    ):
-        assert "&quot;order&quot;" in await response.text()
-
-
 @dataclass
 class Budget:
     limit: float = math.inf

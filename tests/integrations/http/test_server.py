@@ -83,9 +83,12 @@ async def test_the_docs_page_loads_nothing_from_elsewhere_whatever_flows_are_cal
     server = HttpServer(flows=flows, title=evil)
     _, page, headers = await Browser(server).send("GET", "/docs")
     text = page.decode()
-    assert "<script src" not in text
-    assert all(path.startswith("./") for path in re.findall('data-path="(.*?)"', text))
-    assert './https%3A//elsewhere.example/a"' in text
+    assert 'elsewhere.example/x.js"' not in text
+    assert re.findall('(?:src|href)="(.*?)"', text) == [
+        "data:,",
+        "docs/swagger-ui.css",
+        "docs/swagger-ui-bundle.js",
+    ]
     assert "default-src 'none'" in headers["Content-Security-Policy"]
     await server.stop()
 

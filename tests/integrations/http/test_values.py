@@ -208,7 +208,9 @@ async def test_an_input_that_cannot_be_kept_with_a_key_is_no_error_of_the_server
     assert (status, "idempotency key" in problem["detail"]) == (422, True)
 
 
-async def test_a_number_that_json_lacks_is_null_in_a_kept_answer_too(browser: Browser) -> None:
+async def test_a_number_that_json_lacks_is_null_in_a_kept_answer_too() -> None:
+    server = HttpServer(flows={"/overflow": lambda number: [number * 1e308]})
     for _ in range(2):
-        found = await browser.send("POST", "/echo", b"[1e999]", idempotency_key="k")
+        found = await Browser(server).send("POST", "/overflow", 10.0, idempotency_key="k")
         assert found[:2] == (200, [None])
+    await server.stop()

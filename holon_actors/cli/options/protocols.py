@@ -1,0 +1,247 @@
+"""The options of `holon serve` for HTTP and gRPC, and the servers that they describe."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass, fields
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.params import DURATION, HOST_PORT, SIZE
+
+if TYPE_CHECKING:
+    import ssl
+
+    from holon_actors.cli.servers.served_process import ServedProcess
+
+__all__ = ["ProtocolOptions", "protocol_options"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+Address = tuple[str, int]
+
+_FILE = click.Path(exists=True)
+_OPTIONS: dict[str, tuple[Any, str | None, str]] = {
+    "--http": (
+        HOST_PORT,
+        "[HOST:]PORT",
+        "Serve over HTTP on this port. HOST defaults to loopback.",
+    ),
+    "--grpc": (
+        HOST_PORT,
+        "[HOST:]PORT",
+        "Serve over gRPC on this port. HOST defaults to loopback.",
+    ),
+    "--tokens": (
+        None,
+        "TOKENS",
+        "Comma-separated bearer tokens. HTTP and gRPC clients must send one of them.",
+    ),
+    "--authenticate": (
+        None,
+        "FILE:NAME",
+        "Function that takes a client's credentials, and returns its identity.",
+    ),
+    "--tls-cert": (_FILE, "FILE", "TLS certificate in PEM format. Requires --tls-key."),
+    "--tls-key": (_FILE, "FILE", "TLS private key in PEM format. Requires --tls-cert."),
+    "--tls-clients": (
+        _FILE,
+        "FILE",
+        "Require client certificates issued by one of the CAs in FILE (mutual TLS).",
+    ),
+    "--max-body": (SIZE, "SIZE", "Largest request. Default: 1MB for HTTP, 4MiB for gRPC."),
+    "--timeout": (
+        DURATION,
+        "DURATION",
+        "Time limit of every call and stream. Default: 30s, and none for an HTTP stream.",
+    ),
+    "--max-streams": (click.IntRange(1), "N", "Most open streams per protocol. Default: 1000."),
+    "--root-path": (None, "PATH", "Path below which a reverse proxy has the HTTP server."),
+    "--trusted-proxies": (
+        None,
+        "ADDRESSES",
+        "Comma-separated addresses or networks whose forwarded headers count, or *.",
+    ),
+    "--proto-lock": (
+        click.Path(dir_okay=False),
+        "FILE",
+        "Keep the gRPC field numbers in this file, which is created and updated.",
+    ),
+    "--grpc-keepalive": (DURATION, "DURATION", "Ping idle gRPC clients this often. Default: 2h."),
+    "--grpc-keepalive-timeout": (
+        DURATION,
+        "DURATION",
+        "Disconnect a gRPC client that does not answer a ping in this time. Default: 20s.",
+    ),
+    "--grpc-min-client-keepalive": (
+        DURATION,
+        "DURATION",
+        "Allow gRPC clients to ping this often. Default: 10s.",
+    ),
+    "--grpc-max-connection-age": (
+        DURATION,
+        "DURATION",
+        "Ask gRPC clients to reconnect after this time. Default: never.",
+    ),
+}
+_KEEPALIVE = {
+    "grpc_keepalive": "interval",
+    "grpc_keepalive_timeout": "timeout",
+    "grpc_min_client_keepalive": "min_client_interval",
+    "grpc_max_connection_age": "max_connection_age",
+}
+# Options that would have no effect without one of these protocols.
+_NEEDS = {
+    ("http",): ("root_path", "trusted_proxies"),
+    ("grpc",): ("proto_lock", *_KEEPALIVE),
+    ("http", "grpc"): ("authenticate", "max_body", "timeout", "max_streams"),
+}
+
+
+def protocol_options(function: F) -> F:
+    """Add the options that `ProtocolOptions.taken_from` picks."""
+    log = click.option("--access-log", is_flag=True, help="Log every HTTP request.")
+    text = "Allow cross-origin HTTP requests from ORIGIN (repeatable)."
+    function = click.option("--cors", multiple=True, metavar="ORIGIN", help=text)(log(function))
+    for flag, (kind, metavar, text) in reversed(_OPTIONS.items()):
+        function = option(flag, type=kind, metavar=metavar, help=text)(function)
+    return function
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProtocolOptions:
+    """The values of `protocol_options`."""
+
+    http: Address | None
+    grpc: Address | None
+    tokens: str | None
+    authenticate: str | None
+    tls_cert: str | None
+    tls_key: str | None
+    tls_clients: str | None
+    max_body: int | None
+    timeout: float | None
+    max_streams: int | None
+    root_path: str | None
+    trusted_proxies: str | None
+    proto_lock: str | None
+    grpc_keepalive: float | None
+    grpc_keepalive_timeout: float | None
+    grpc_min_client_keepalive: float | None
+    grpc_max_connection_age: float | None
+    cors: tuple[str, ...]
+    access_log: bool
+
+    @classmethod
+    def taken_from(cls, options: dict[str, Any]) -> ProtocolOptions:
+        """Remove the values from all options of the command."""
+        return cls(**{field.name: options.pop(field.name) for field in fields(cls)})
+
+    def check(self) -> None:
+        """Raise `UsageError` for options that do not fit together, and for unusable files."""
+        if self._tokens() and self.http is None and self.grpc is None:
+            raise click.UsageError("--tokens is for --http and --grpc; the mesh uses keys instead")
+        for protocols, names in _NEEDS.items():
+            given = [name for name in names if getattr(self, name) is not None]
+            if given and all(getattr(self, protocol) is None for protocol in protocols):
+                wanted = " or ".join(f"--{protocol}" for protocol in protocols)
+                raise click.UsageError(f"--{given[0].replace('_', '-')} needs {wanted}")
+        self._check_tls()
+
+    def _tokens(self) -> list[str]:
+        """Return the bearer tokens. An empty file of secrets must not open the server to all."""
+        tokens = _listed(self.tokens)
+        if self.tokens is not None and not tokens:
+            raise click.UsageError("--tokens, HOLON_TOKENS or the token file is empty")
+        return tokens
+
+    def _check_tls(self) -> None:
+        certificate, key, clients = self.tls_cert, self.tls_key, self.tls_clients
+        if (certificate is None) != (key is None):
+            raise click.UsageError("--tls-cert and --tls-key must be used together")
+        if certificate is None or key is None:
+            if clients is not None:
+                raise click.UsageError("--tls-clients needs --tls-cert and --tls-key")
+            return
+        try:
+            _context_of(certificate, key, None)
+        except OSError as error:  # `SSLError` is one
+            text = (
+                f"--tls-cert {certificate!r}, --tls-key {key!r}: not a PEM certificate and its key"
+            )
+            raise click.UsageError(f"{text} ({error.strerror or error})") from error
+        try:
+            _context_of(certificate, key, clients)
+        except OSError as error:
+            text = (
+                f"--tls-clients {clients!r}: no PEM certificates found ({error.strerror or error})"
+            )
+            raise click.UsageError(text) from error
+
+    def servers(self, process: ServedProcess | None, title: str, **common: Any) -> dict[str, Any]:
+        """Return the servers by protocol. `common` has the arguments that they all take."""
+        for name in ("max_body", "timeout", "max_streams"):
+            if getattr(self, name) is not None:
+                common[name] = getattr(self, name)
+        common["tokens"] = self._tokens()
+        found = {}
+        if self.http is not None:
+            found["http"] = self._http_server(self.http, process, common | {"title": title})
+        if self.grpc is not None:
+            found["grpc"] = self._grpc_server(self.grpc, process, common)
+        return found
+
+    def _http_server(
+        self, address: Address, process: ServedProcess | None, common: dict[str, Any]
+    ) -> Any:
+        from holon_actors.integrations.http import HttpServer  # noqa: PLC0415  # an extra
+        from holon_actors.integrations.http.shared_port import SharedPortHttpServer  # noqa: PLC0415
+
+        if self.access_log:  # whatever --log-level says
+            logging.getLogger("holon_actors.access").setLevel(logging.INFO)
+        options = common | {
+            "host": address[0],
+            "cors": self.cors,
+            "access_log": self.access_log,
+            "root_path": self.root_path or "",
+            "trusted_proxies": _listed(self.trusted_proxies),
+        }
+        if self.tls_cert is not None and self.tls_key is not None:
+            options["tls"] = _context_of(self.tls_cert, self.tls_key, self.tls_clients)
+        if process is None:
+            return HttpServer(port=address[1], **options)
+        return SharedPortHttpServer(port=process.http_port, metrics=process.metrics, **options)
+
+    def _grpc_server(
+        self, address: Address, process: ServedProcess | None, common: dict[str, Any]
+    ) -> Any:
+        from holon_actors.integrations import grpc  # noqa: PLC0415  # an extra
+        from holon_actors.integrations.grpc.shared_port import SharedPortGrpcServer  # noqa: PLC0415
+
+        given = {name: getattr(self, own) for own, name in _KEEPALIVE.items()}
+        keepalive = grpc.KeepAlive(**{name: s for name, s in given.items() if s is not None})
+        options = common | {"host": address[0], "lock": self.proto_lock, "keepalive": keepalive}
+        if self.tls_cert is not None and self.tls_key is not None:
+            options["credentials"] = grpc.server_credentials(
+                self.tls_cert, self.tls_key, self.tls_clients
+            )
+        if process is None:
+            return grpc.GrpcServer(port=address[1], **options)
+        return SharedPortGrpcServer(port=process.grpc_port, **options)
+
+
+def _listed(text: str | None) -> list[str]:
+    return [each.strip() for each in (text or "").split(",") if each.strip()]
+
+
+def _context_of(certificate: str, key: str, clients: str | None) -> ssl.SSLContext:
+    import ssl  # noqa: PLC0415  # rarely needed
+
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(certificate, key, password="")  # a server cannot ask for one
+    if clients is not None:
+        context.load_verify_locations(clients)
+        context.verify_mode = ssl.CERT_REQUIRED
+    return context

@@ -1,0 +1,320 @@
+"""`holon serve --processes N`: starts, replaces and reloads the processes that serve.
+
+This process loads no flow. It has what the others share: the ports, the idempotency keys and the
+sums of the metrics. Each of them runs the same command line (see `served_process.py`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import signal
+import socket
+import sys
+from asyncio.subprocess import DEVNULL, Process
+from collections.abc import Coroutine
+from contextlib import ExitStack, suppress
+from dataclasses import astuple
+from functools import partial
+from typing import Any, NoReturn
+
+import click
+
+from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
+from holon_actors.cli.servers.process_metrics import ProcessMetrics
+from holon_actors.cli.servers.process_ports import Address, Distributor, bound, reserved
+from holon_actors.serving import MemoryStore
+from holon_actors.serving.lifecycle import Startable
+from holon_actors.serving.shield import whole
+from holon_actors.util.backoff import backoff_s
+
+__all__ = ["ProcessGroup"]
+
+_HOLON = sys.executable, "-m", "holon_actors.cli"
+_METRICS_WAIT_S = 0.5  # a process that is busy for longer counts with its last readings
+_METRICS_EVERY_S = 5.0  # so much of its counts is lost if a process is killed
+_RESTART_S, _RESTART_MAX_S = 0.1, 10.0
+_STABLE_S = 10.0  # a process that dies later is replaced without a delay
+_END_S = 40.0  # beyond the drain, for resources to close
+
+_log = logging.getLogger("holon_actors")
+
+
+class _Member:
+    """A process, from its start until it has ended."""
+
+    def __init__(self, process: Process, channel: socket.socket) -> None:
+        self.process = process
+        self.channel = channel  # for HTTP connections
+        self.link: ProcessLink
+        self.flows: asyncio.Future[list[str] | None] = asyncio.get_running_loop().create_future()
+        self.ready_at = 0.0
+        self.is_terminated = False  # a second signal would end its drain
+
+    def terminate(self) -> None:
+        if not self.is_terminated:
+            self.is_terminated = True
+            with suppress(ProcessLookupError):
+                self.process.terminate()
+
+
+class ProcessGroup(Startable):
+    """`count` processes that serve the same ports. `stop_s` is the time that one needs to drain."""
+
+    systems = ()
+
+    def __init__(
+        self, count: int, http: Address | None, grpc: Address | None, stop_s: float
+    ) -> None:
+        self._wanted = {"http": http, "grpc": grpc}
+        self._stop_s = stop_s
+        self._slots: list[_Member | None] = [None] * count  # those that take calls
+        self._members: dict[_Member, asyncio.Task[None]] = {}  # all, with what waits for their end
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._reloading: asyncio.Task[None] | None = None
+        self._sockets = ExitStack()
+        self._distributor: Distributor | None = None
+        self._metrics = ProcessMetrics()
+        self._store = MemoryStore(asyncio.get_running_loop().time)
+        self._is_leaving = False
+        self._failures = [0] * count  # in a row, by slot
+        self.ports = {"http": 0, "grpc": 0}
+        self.flows: list[str] = []
+
+    @property
+    def ready(self) -> bool:
+        """True while a process takes calls."""
+        return not self._is_leaving and any(self._slots)
+
+    @property
+    def pids(self) -> list[int]:
+        """The ids of the processes that take calls."""
+        return [member.process.pid for member in self._slots if member is not None]
+
+    # --- start and end ---
+
+    async def start(self) -> None:
+        """Start all processes. If one fails, it has printed why, and its exit code is ours."""
+        try:
+            self._listen()
+            signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until there is something to reload
+            await self._start_slot(0)  # alone, so that an error is printed once
+            await asyncio.gather(*map(self._start_slot, range(1, len(self._slots))))
+        except BaseException:
+            await self.stop()
+            raise
+        loop = asyncio.get_running_loop()
+        signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(self._on_hangup))
+        self._spawn(self._read_metrics_regularly())
+
+    def _listen(self) -> None:
+        for protocol, open_port in (("http", bound), ("grpc", reserved)):
+            address = self._wanted[protocol]
+            if address is not None:
+                port = self._sockets.enter_context(open_port(address))
+                self.ports[protocol] = port.getsockname()[1]
+                if protocol == "http":
+                    self._distributor = Distributor(port)
+                    self._sockets.callback(self._distributor.close)
+
+    async def _start_slot(self, slot: int) -> None:
+        member = await self._started()
+        if member.process.returncode is not None:
+            if member.process.returncode < 0:
+                _log.error("a process ended with %s before it was ready", _ending_of(member))
+            raise click.exceptions.Exit(max(member.process.returncode, 1))
+        self._place(member, slot)
+
+    async def serve_forever(self) -> NoReturn:
+        """Wait until the caller is cancelled."""
+        await asyncio.get_running_loop().create_future()
+        raise AssertionError("this future is never completed")
+
+    async def drain(self, timeout: float) -> int:
+        """Let all processes drain, each within its own timeout. Returns how many ended badly."""
+        self._is_leaving = True
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        serving = [member for member in self._members if member.flows.done()]
+        for member in self._members:
+            member.terminate()
+        if self._members:
+            await asyncio.wait(self._members.values(), timeout=self._stop_s + _END_S)
+        for member in self._members:
+            _log.error("process %d did not end in time, and is killed", member.process.pid)
+            with suppress(ProcessLookupError):
+                member.process.kill()
+        await asyncio.gather(*self._members.values())
+        return sum(member.process.returncode != 0 for member in serving)
+
+    async def stop(self) -> None:
+        """End all processes, and close the ports."""
+        try:
+            await self.drain(0.0)
+        finally:
+            self._sockets.close()
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    # --- one process ---
+
+    async def _started(self) -> _Member:
+        """Start a process. Returns when it is ready, or has ended."""
+        member = await whole(self._launched())
+        try:
+            if await asyncio.shield(member.flows) is None:
+                await member.process.wait()
+        except asyncio.CancelledError:
+            member.terminate()
+            raise
+        return member
+
+    async def _launched(self) -> _Member:
+        (link, their_link), (channel, their_channel) = socket.socketpair(), socket.socketpair()
+        with their_link, their_channel:
+            shared = their_link.fileno(), their_channel.fileno()
+            setting = ",".join(map(str, (*shared, self.ports["http"], self.ports["grpc"])))
+            # In a group of its own: Ctrl-C reaches this process, which ends the others once.
+            process = await asyncio.create_subprocess_exec(
+                *_HOLON,
+                *sys.argv[1:],
+                env=os.environ | {VARIABLE: setting},
+                stdin=DEVNULL,
+                pass_fds=shared,
+                process_group=0,
+            )
+        member = _Member(process, channel)
+        member.link = ProcessLink(self._handlers_for(member))
+        await member.link.open(link)
+        self._members[member] = asyncio.get_running_loop().create_task(self._watch(member))
+        return member
+
+    def _handlers_for(self, member: _Member) -> dict[str, Any]:
+        async def ready(flows: list[str]) -> None:
+            if not member.flows.done():
+                member.flows.set_result(flows)
+
+        async def begin(key: str, fingerprint: str, hold: float, again: bool) -> Any:
+            record = await self._store.begin(key, fingerprint, hold, again=again)
+            return None if record is None else astuple(record)
+
+        store = self._store
+        return {
+            "ready": ready,
+            "counted": partial(self._note, member),
+            "metrics": self.metrics,
+            "begin": begin,
+            "renew": store.renew,
+            "finish": store.finish,
+            "forget": store.forget,
+        }
+
+    def _place(self, member: _Member, slot: int) -> None:
+        """Let a process take the calls of a slot, in place of the one that has it."""
+        before, self._slots[slot] = self._slots[slot], member
+        member.ready_at = asyncio.get_running_loop().time()
+        self.flows = member.flows.result() or []
+        if self._distributor is not None:
+            self._distributor.add(member.channel)
+        if before is not None:
+            self._close_channel(before)
+
+    def _close_channel(self, member: _Member) -> None:
+        """Pass no more connections. The end of its channel tells a process to retire."""
+        if self._distributor is not None:
+            self._distributor.remove(member.channel)
+        member.channel.close()
+
+    async def _watch(self, member: _Member) -> None:
+        await member.process.wait()
+        self._close_channel(member)
+        member.link.close()
+        del self._members[member]
+        self._metrics.end(member)
+        if not member.flows.done():
+            member.flows.set_result(None)
+        if member in self._slots:
+            slot = self._slots.index(member)
+            self._slots[slot] = None
+            if not self._is_leaving:
+                _log.error(
+                    "process %d ended with %s: replacing it", member.process.pid, _ending_of(member)
+                )
+                self._metrics.restarts += 1
+                lived_s = asyncio.get_running_loop().time() - member.ready_at
+                self._failures[slot] = 0 if lived_s >= _STABLE_S else self._failures[slot] + 1
+                self._spawn(self._replace(slot))
+
+    async def _replace(self, slot: int) -> None:
+        while self._slots[slot] is None:  # a reload may fill it, too
+            if self._failures[slot]:
+                delay_s = backoff_s(self._failures[slot], _RESTART_S, _RESTART_MAX_S, "exponential")
+                await asyncio.sleep(delay_s)
+            try:
+                member = await self._started()
+            except OSError as error:
+                _log.error("a process could not be started: %s", error)
+            else:
+                if member.process.returncode is None:
+                    self._place(member, slot)
+                    return
+            self._failures[slot] += 1
+
+    # --- reloading ---
+
+    def _on_hangup(self) -> None:
+        if self._is_leaving:
+            return
+        if self._reloading is not None:
+            self._reloading.cancel()  # its code is out of date, and may never become ready
+        self._reloading = self._spawn(self._reload())
+
+    async def _reload(self) -> None:
+        click.echo("reloading", err=True)
+        for slot in range(len(self._slots)):
+            try:
+                member = await self._started()
+                reason = None if member.process.returncode is None else _ending_of(member)
+            except OSError as error:
+                reason = str(error)
+            if reason is not None:
+                _log.error("the new code failed to start (%s): the old processes go on", reason)
+                return
+            before = self._slots[slot]
+            self._place(member, slot)
+            if before is not None and slot + 1 < len(self._slots):
+                await before.process.wait()  # so that there is one more process at most
+        click.echo(f"reloaded: serving {', '.join(self.flows)}", err=True)
+
+    # --- metrics ---
+
+    async def metrics(self) -> str:
+        """Return the metrics of all processes together, as Prometheus text."""
+        await asyncio.gather(*(self._read(each) for each in self._members if each.flows.done()))
+        return self._metrics.text(len(self.pids))
+
+    async def _read(self, member: _Member) -> None:
+        with suppress(ConnectionError, TimeoutError):
+            async with asyncio.timeout(_METRICS_WAIT_S):
+                await self._note(member, await member.link.request("readings"))
+
+    async def _note(self, member: _Member, readings: list[Any]) -> None:
+        if member in self._members:
+            self._metrics.note(member, readings)
+
+    async def _read_metrics_regularly(self) -> None:
+        while True:
+            await asyncio.sleep(_METRICS_EVERY_S)
+            await self.metrics()
+
+
+def _ending_of(member: _Member) -> str:
+    code = member.process.returncode or 0
+    return f"exit code {code}" if code >= 0 else f"signal {-code}"

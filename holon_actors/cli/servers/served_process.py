@@ -1,0 +1,141 @@
+"""One process of `holon serve --processes`. `process_group.py` has the one that supervises it.
+
+When a reload has replaced it, the process *retires*: it gets no new connections, asks its clients
+to reconnect, and goes on answering them until they have. Only then it drains, so no call is
+rejected.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import NoReturn, Protocol
+
+from holon_actors.cli.servers.process_link import VARIABLE, LinkedStore, ProcessLink
+from holon_actors.cli.servers.process_metrics import packed
+from holon_actors.cli.servers.server_group import ProtocolServer, ServerGroup
+from holon_actors.runtime import Engine
+from holon_actors.serving.lifecycle import DRAIN_S
+
+__all__ = ["ServedProcess", "SupervisedGroup"]
+
+
+class Retiring(ProtocolServer, Protocol):
+    """A server that shares its port with other processes."""
+
+    async def retire(self, timeout: float) -> None:
+        """Return when its clients have moved to other processes, or after `timeout` seconds."""
+
+
+class ServedProcess:
+    """What the supervising process has passed to this one."""
+
+    def __init__(self, setting: str) -> None:
+        link, channel, self.http_port, self.grpc_port = map(int, setting.split(","))
+        self.link_socket = socket.socket(fileno=link)
+        self.channel = socket.socket(fileno=channel)
+        for each in (self.link_socket, self.channel):
+            each.set_inheritable(False)
+        self.group: SupervisedGroup | None = None
+        self.link = ProcessLink({"readings": self._readings})
+        self.store = LinkedStore(self.link)
+        signal.signal(signal.SIGHUP, lambda *_: None)  # it is for the supervising process
+
+    @classmethod
+    def of_environment(cls) -> ServedProcess | None:
+        """Return the facts if this is such a process. Programs that flows start are not."""
+        setting = os.environ.pop(VARIABLE, None)
+        return None if setting is None else cls(setting)
+
+    async def _readings(self) -> object:
+        return [] if self.group is None else packed(self.group.readings())
+
+    async def metrics(self) -> str:
+        """Return the metrics of all processes."""
+        try:
+            return str(await self.link.request("metrics"))
+        except ConnectionError:
+            return "" if self.group is None else self.group.metrics()
+
+
+class SupervisedGroup(ServerGroup):
+    """The servers of the process."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        servers: Mapping[str, Retiring],
+        process: ServedProcess,
+        flows: list[str],
+        drain_s: float,
+    ) -> None:
+        super().__init__(engine, servers)
+        self._retiring = servers
+        self._process = process
+        self._flows = flows
+        self._drain_s = drain_s
+        self._retired_at: float | None = None
+        self._adopting: set[asyncio.Task[None]] = set()
+        self._channel_ended = asyncio.Event()
+
+    async def start(self) -> None:
+        """Start the servers, and then ask for connections."""
+        process = self._process
+        await process.link.open(process.link_socket)
+        await super().start()
+        process.group = self
+        process.channel.setblocking(False)
+        asyncio.get_running_loop().add_reader(process.channel, self._receive)
+        with suppress(ConnectionError):  # the channel has ended too
+            await process.link.request("ready", self._flows)
+
+    def _receive(self) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            data, descriptors, _, _ = socket.recv_fds(self._process.channel, 1, 1)
+        except BlockingIOError:
+            return
+        except ConnectionError:
+            data, descriptors = b"", []
+        if not data:
+            loop.remove_reader(self._process.channel)
+            self._channel_ended.set()
+        for descriptor in descriptors:
+            os.set_inheritable(descriptor, False)
+            adopting = self._retiring["http"].adopt(socket.socket(fileno=descriptor))  # type: ignore[attr-defined]
+            task = loop.create_task(adopting)
+            self._adopting.add(task)
+            task.add_done_callback(self._adopting.discard)
+
+    async def serve_forever(self) -> NoReturn:
+        """Serve until this process is replaced, or the supervising one has died."""
+        await self._channel_ended.wait()
+        self._retired_at = asyncio.get_running_loop().time()
+        if self._adopting:
+            await asyncio.wait(self._adopting, timeout=self._drain_s)
+        await asyncio.gather(*(each.retire(self._drain_s) for each in self._retiring.values()))
+        raise asyncio.CancelledError  # as after a signal, a drain follows
+
+    async def drain(self, timeout: float = DRAIN_S) -> int:
+        """Drain within what retiring has left of the timeout, and report the last counts."""
+        if self._retired_at is not None:
+            timeout = max(0.0, self._retired_at + timeout - asyncio.get_running_loop().time())
+        cancelled = await super().drain(timeout)
+        with suppress(ConnectionError):
+            await self._process.link.request("counted", packed(self.readings()))
+        return cancelled
+
+    async def stop(self) -> None:
+        """End the servers and the link."""
+        asyncio.get_running_loop().remove_reader(self._process.channel)
+        self._process.channel.close()
+        for task in self._adopting:
+            task.cancel()
+        try:
+            await super().stop()
+        finally:
+            self._process.link.close()

@@ -1,0 +1,59 @@
+"""An HTTP server in one of several processes: it is given connections, and has no port itself."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.integrations.http.server import HttpServer
+
+if TYPE_CHECKING:
+    from aiohttp import web
+
+__all__ = ["SharedPortHttpServer"]
+
+# A client that uses its connection within this time is asked to reconnect in a response. If it sent
+# a request just as an idle connection is closed, that would be lost.
+_IDLE_S = 2.0
+_CHECK_S = 0.02
+
+
+class SharedPortHttpServer(HttpServer):
+    """`metrics` returns those of all processes."""
+
+    def __init__(self, *, metrics: Callable[[], Awaitable[str]], **options: Any) -> None:
+        super().__init__(**options)
+        self._all_metrics = metrics
+
+    async def _bind(self, runner: web.BaseRunner) -> None:
+        """Listen nowhere."""
+
+    async def _metrics_page(self) -> str:
+        return await self._all_metrics()
+
+    async def adopt(self, connection: socket.socket) -> None:
+        """Serve a connection that another process has accepted."""
+        server = None if self._runner is None else self._runner.server
+        try:
+            if server is None:
+                raise ConnectionAbortedError
+            await asyncio.get_running_loop().connect_accepted_socket(
+                server, connection, ssl=self._tls
+            )
+        except OSError:  # the client has left, or speaks no TLS
+            connection.close()
+
+    async def retire(self, timeout: float) -> None:
+        """Close each connection after its next response. Returns when all are closed or idle."""
+        assert self._runner is not None
+        assert self._shell is not None
+        server, clock = self._runner.server, asyncio.get_running_loop().time
+        self._closes_connections, self._drain_delay_s = True, 0.0
+        began = clock()
+        while server is not None and server.connections and clock() < began + timeout:
+            if clock() > began + _IDLE_S and not self._shell.in_flight:
+                server.pre_shutdown()
+                return
+            await asyncio.sleep(_CHECK_S)
