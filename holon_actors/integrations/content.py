@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, NoReturn
 
 import msgpack
+from pydantic_core import from_json
 
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import ContentError, finite_float, mark_bytes, read_float
@@ -28,11 +29,14 @@ class Format:
 
 
 def _read_json(body: bytes, exact: bool) -> Any:
+    if not exact and not _may_overflow(body):
+        try:
+            return from_json(body, allow_inf_nan=False)
+        except ValueError:  # the slower reader takes more, and has the better messages
+            pass
     try:
         text = _text_of(body)
         value = (_EXACT if exact else _PLAIN).decode(text)
-        if not exact and _may_overflow(text):  # else it may be meant for a `Decimal`
-            _FINITE.decode(text)
         if "\\u" in text:  # half a surrogate pair is no text, and nothing could store it
             json.dumps(value, ensure_ascii=False).encode()
             if exact and (marked := mark_bytes(text)) != text:
@@ -57,11 +61,11 @@ def _text_of(body: bytes) -> str:
     return body.decode("utf-16" if body.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8-sig")
 
 
-def _may_overflow(text: str) -> bool:
+def _may_overflow(text: bytes) -> bool:
     """Return False if no number in JSON text is too large for a float: such a number has an
     exponent of three digits, or hundreds of digits. This is several times as fast as a pattern.
     """
-    shape = text.encode("utf-8", "replace").translate(_SHAPES, b"+")
+    shape = text.translate(_SHAPES, b"+")
     return b"0e000" in shape or _MANY_DIGITS in shape
 
 
@@ -73,8 +77,7 @@ def _refuse(name: str) -> NoReturn:
     raise ValueError(f"{name} is not valid JSON")
 
 
-_PLAIN = json.JSONDecoder(parse_constant=_refuse)
-_FINITE = json.JSONDecoder(parse_float=finite_float)
+_PLAIN = json.JSONDecoder(parse_constant=_refuse, parse_float=finite_float)
 _EXACT = json.JSONDecoder(parse_constant=_refuse, parse_float=read_float)
 
 
@@ -110,8 +113,7 @@ def plain_json(text: str) -> Any:
     """Return the value of JSON text. Raises ValueError, and `ContentError` for a number that is too
     large.
     """
-    value = _PLAIN.decode(text)
-    return _FINITE.decode(text) if _may_overflow(text) else value
+    return _PLAIN.decode(text)
 
 
 JSON = Format("application/json", _read_json, _write_json)

@@ -20,6 +20,7 @@ from holon_actors.runtime.process_pool import ProcessPools
 from holon_actors.runtime.resources import ResourceGate, ResourceLimits
 from holon_actors.runtime.threads import Completions, WorkerThread
 from holon_actors.runtime.workload import Workload
+from holon_actors.util.loop_clock import precise_clock
 
 if TYPE_CHECKING:
     from holon_actors.runtime.flow_codes import FlowCodes
@@ -81,7 +82,7 @@ class EngineState:
         """Start a new worker thread."""
         self._thread_count += 1
         name = f"holon-{self.workload.name}-{self._thread_count}"
-        thread = WorkerThread(name, self.completions, self.workload.loop.time)
+        thread = WorkerThread(name, self.completions, precise_clock(self.workload.loop))
         self.threads[thread] = None
         return thread
 

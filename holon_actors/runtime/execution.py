@@ -50,6 +50,7 @@ class Execution(asyncio.Future[T]):
         "end",
         "flow",
         "host",
+        "is_quick",
         "isolation",
         "lease",
         "level",
@@ -98,6 +99,7 @@ class Execution(asyncio.Future[T]):
         self.submitted = submitted  # loop time
         # The priority, and the position in the scheduler's queue.
         self.level = 0
+        self.is_quick = False  # see `planner.py`
         self.rank: tuple[float, int] | None = None
         self.waiting = False
         self.placement: Placement | None = None  # None for a run that executions share

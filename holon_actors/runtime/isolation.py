@@ -24,6 +24,7 @@ from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.gates import Limits
 from holon_actors.runtime.hop_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.planner import Pace
 from holon_actors.runtime.process_hop import Stage, place_of_whole
 from holon_actors.typed_values.setting_checks import check_one_of
 
@@ -54,6 +55,7 @@ class Placement:
     loads: Stage | None = None  # itself, if it has resources and runs in a process
     is_staged: bool = False  # `apply` makes hops
     blocking_stages: set[str] = field(default_factory=set)  # that were reported
+    pace: Pace = field(default_factory=Pace)
 
     def of_wrapper(self, wrapper: AnyFlow, isolation: str | None = None) -> Placement:
         """Return the placement of a flow that stands for this one, and calls its `apply`."""

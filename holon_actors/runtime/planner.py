@@ -7,7 +7,8 @@ and `finish` is called when the lease has ended.
 A lease can hold a *slice*: several jobs with the same isolation, which run in the same slot in
 turn. With a lease per job, short flows would spend most of their time in hand-overs. Slices grow
 only while they end within `SLICE_S`. An executor returns the remaining jobs after `SLICE_S`, and
-`reclaim` takes back the jobs behind a slow job.
+`reclaim` takes back the jobs behind a slow job. Jobs that are expected to be *quick* share a slice
+even while other slots are free: waking a thread for each would take longer than they do.
 """
 
 from __future__ import annotations
@@ -23,10 +24,12 @@ from holon_actors.runtime.gates import Gates, Limited, Limits
 from holon_actors.runtime.leases import LeaseTable, SlotLease
 from holon_actors.runtime.rate_limit import TokenBucket
 
-__all__ = ["SLICE_S", "Job", "Plan", "Planner"]
+__all__ = ["SLICE_S", "Job", "Pace", "Plan", "Planner"]
 
 SLICE_S = 0.002  # the time for one slice; an urgent job may have to wait this long
 _SLICE_MAX = 128
+_QUICK_S = 0.0002
+_QUICK_RUNS = 16
 _SLICED = frozenset({"inline", "thread", "process"})
 
 _MEMORY_S = 10.0  # time constant of the exponential decay
@@ -41,6 +44,7 @@ class Job(Limited, Protocol):
     isolation: str
     deadline: float | None  # loop time
     nested: bool  # submitted by a job that waits for it: it needs its own lease
+    is_quick: bool  # it runs in a thread, and the last runs of its flow took next to no time
 
 
 J = TypeVar("J", bound=Job)
@@ -161,18 +165,19 @@ class Planner(Generic[J]):
             lease.permits, job.permits = job.permits, ()
             return lease
         limit = 1 if job.nested else self._slice_limit.get(isolation, 1)
-        if limit > 1:
-            self._fill(jobs, isolation, limit, now)
+        if job.is_quick and not job.nested:
+            self._fill(jobs, _SLICE_MAX, now)
+        elif limit > 1:  # leave a share for the other free slots
+            self._fill(jobs, min(limit, -(-(len(self.queue) + 1) // self.leases.free)), now)
         return self.leases.grant(isolation, jobs, now)
 
-    def _fill(self, jobs: deque[J], isolation: str, limit: int, now: float) -> None:
-        """Add the next jobs in the queue with the same isolation, but leave a share for the other
-        free slots.
-        """
-        queue, bucket = self.queue, self._bucket
-        limit = min(limit, -(-(len(queue) + 1) // self.leases.free))
+    def _fill(self, jobs: deque[J], limit: int, now: float) -> None:
+        """Add the next jobs in the queue that are of the same kind as the first."""
+        queue, bucket, first = self.queue, self._bucket, jobs[0]
         while len(jobs) < limit and (job := queue.peek()) is not None:
-            if job.isolation != isolation or job.nested or job.limits is not None:
+            if job.isolation != first.isolation or job.nested or job.limits is not None:
+                break
+            if first.is_quick and not job.is_quick:
                 break
             if job.deadline is not None and job.deadline <= now:
                 break
@@ -239,6 +244,24 @@ class Planner(Generic[J]):
             self._slice_limit[isolation] = 1
         elif took_s <= SLICE_S / 2:
             self._slice_limit[isolation] = min(limit * 2, _SLICE_MAX)
+
+
+class Pace:
+    """Whether the runs of a flow in a thread are quick. Threads write it, and the loop reads it."""
+
+    __slots__ = ("_quick_runs",)
+
+    def __init__(self) -> None:
+        self._quick_runs = 0  # in a row
+
+    @property
+    def is_quick(self) -> bool:
+        """True after many quick runs in a row, so that few jobs ever wait behind a slow one."""
+        return self._quick_runs >= _QUICK_RUNS
+
+    def note(self, took_s: float) -> None:
+        """Count a run."""
+        self._quick_runs = self._quick_runs + 1 if took_s < _QUICK_S else 0
 
 
 class CompletionRate:

@@ -132,6 +132,7 @@ def submit_now(
         _start(engine, execution, engine._planner.leases.grant(where, deque(), now))
     else:
         execution = make_execution(engine, flow, value, timeout, priority, placement=placement)
+        execution.is_quick = placement.pace.is_quick
         engine._workload.accept(execution, execution.submitted)
     return execution
 

@@ -128,5 +128,7 @@ class WorkerThread:
                 post(execution, lease, True, result)
                 result = None
             ended += 1
-            now = clock()
+            began, now = now, clock()
+            if execution.placement is not None:
+                execution.placement.pace.note(now - began)
         return ended

@@ -21,6 +21,7 @@ from holon_actors.serving.server import STREAMS_MAX, TIMEOUT_S, FlowServer
 from holon_actors.serving.signals import wait_for_signal
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding
+from holon_actors.util.loop_clock import precise_clock
 from holon_actors.util.random_source import RandomSource
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ def flow_server(
     return FlowServer(
         catalog,
         engine,
-        clock=loop.time,
+        clock=precise_clock(loop),
         rng=rng or random.Random(),  # noqa: S311  # for trace ids
         store=store or (MemoryStore(loop.time) if keeps_keys else None),
         encoding=encoding,

@@ -22,6 +22,7 @@ class Job:
     isolation: str = "thread"
     deadline: float | None = None
     nested: bool = False
+    is_quick: bool = False
     rank: tuple[float, int] | None = None
     waiting: bool = False
     limits: None = None

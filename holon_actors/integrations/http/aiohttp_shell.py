@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable, Mapping
+from email.utils import formatdate
+from functools import lru_cache
 from typing import Any
 
 from aiohttp import HttpVersion11, web
@@ -13,6 +16,8 @@ from holon_actors.integrations.http.messages import ContentError, Request, Respo
 __all__ = ["Shell"]
 
 Answer = Callable[[Request], Awaitable[Response]]
+
+_PLAIN_MAX = 1 << 17  # bytes; a larger body is not worth copying
 
 
 class Shell:
@@ -51,10 +56,54 @@ class Shell:
         finally:
             self.in_flight -= 1
             del body.request  # they refer to each other, and would wait for the garbage collector
+        if not self._is_routed and (plain := _PlainResponse.of(given, response)) is not None:
+            return plain
         made = web.Response(status=response.status, headers=response.headers, body=response.body)
         if "Connection" in response.headers:
             made.force_close()  # the header alone would leave the connection open on this side
         return made
+
+
+class _PlainResponse(web.StreamResponse):
+    """A small, successful response on a connection that stays open, in one write. It saves a tenth
+    of a call's CPU time, as nothing in it is left for aiohttp to decide.
+    """
+
+    keep_alive = True
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+
+    @classmethod
+    def of(cls, request: web.Request, response: Response) -> _PlainResponse | None:
+        """Return the response, or None if it is not of this kind."""
+        headers, body = response.headers, response.body
+        assert isinstance(body, bytes)
+        is_plain = response.status == 200 and len(body) < _PLAIN_MAX and "Connection" not in headers
+        if not (is_plain and request.keep_alive and request.version == HttpVersion11):
+            return None
+        lines = [f"{name}: {value}" for name, value in headers.items()]
+        if request.method == "HEAD" or not "".join(lines).isprintable():
+            return None
+        lines += f"Content-Length: {len(body)}", _date_line(int(time.time()))
+        return cls(b"HTTP/1.1 200 OK\r\n%b\r\n\r\n%b" % ("\r\n".join(lines).encode(), body))
+
+    async def prepare(self, request: web.BaseRequest) -> None:
+        """Send the response, and wait if the client has not read the ones before."""
+        transport = request.transport
+        if transport is None or transport.is_closing():
+            raise ConnectionResetError("the client has left")
+        transport.write(self._data)
+        if transport.get_write_buffer_size():
+            await request.writer.drain()
+
+    async def write_eof(self, data: bytes = b"") -> None:
+        """Do nothing: all is sent."""
+
+
+@lru_cache(maxsize=1)
+def _date_line(seconds: int) -> str:
+    return f"Date: {formatdate(seconds, usegmt=True)}"
 
 
 class _Body:

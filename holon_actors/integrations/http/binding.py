@@ -98,7 +98,7 @@ class Binding:
         `ContentError`.
         """
         if not self.is_declared:
-            query = self._known(query)
+            query = query and self._known(query)
             if not query and body is not NO_BODY and type(body) is not FormFields:
                 if self._unsettable and self.whole is None and type(body) is dict:
                     self._known(body)
