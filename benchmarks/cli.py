@@ -63,9 +63,9 @@ def _chosen(only: list[str] | None, *, uvloop: bool) -> list[Work]:
 
 
 def _with_uvloop(work: Work) -> Work:
-    """Add Holon on uvloop as one more entrant, where its worker runs on a loop."""
+    """Add Holon on uvloop as one more entrant, where it otherwise runs on asyncio's loop."""
     ours = work.entrants[0]
-    if ours.worker in ("holon_command", "holon_simulation"):
+    if ours.worker in ("holon_command", "holon_simulation", "served_flows"):
         return work
     other = replace(ours, system="holon on uvloop", options=(*ours.options, "uvloop"), tuned=True)
     return replace(work, entrants=(ours, other, *work.entrants[1:]))

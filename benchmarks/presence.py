@@ -29,6 +29,15 @@ PACKAGES = {
     "dask_tasks": "distributed",
     "search_model": "onnxruntime",
 }
+PACKAGES_OF_OPTIONS = {
+    "aiohttp": ("aiohttp",),
+    "fastapi": ("fastapi",),
+    "granian": ("granian",),
+    "grpc": ("grpc",),
+    "litestar": ("litestar",),
+    "uvicorn": ("uvicorn", "httptools"),
+    "uvloop": ("uvloop",),
+}
 PROGRAMS = {"beam": ("erl", "erlc")}
 
 
@@ -37,8 +46,10 @@ def absent(worker: str, options: tuple[str, ...] = ()) -> str | None:
     package = PACKAGES.get(worker)
     if package is not None and find_spec(package) is None:
         return package
-    if "uvloop" in options and find_spec("uvloop") is None:
-        return "uvloop"
+    for option in options:
+        for package in PACKAGES_OF_OPTIONS.get(option, ()):
+            if find_spec(package) is None:
+                return package
     if "one-core" in options and not hasattr(os, "sched_setaffinity"):
         return "a way to pin to one core"
     for program in PROGRAMS.get(worker, ()):

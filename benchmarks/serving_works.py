@@ -1,45 +1,62 @@
 """The part of the table that is about flows over HTTP and gRPC."""
 
-from benchmarks.units import THOUSANDS_PER_S
+from benchmarks.units import MICROSECONDS
 from benchmarks.work import OURS, Entrant, Relative, Work
 
-AIOHTTP = "bare aiohttp handler"
-GRPC = "bare grpc.aio echo"
-INLINE = "holon, inline"
 WORKER = "served_flows"
+AIOHTTP = "bare aiohttp handler"
+GRPC = "bare grpc.aio"
+GRPC_UVLOOP = "bare grpc.aio, uvloop"
+FRAMEWORKS = {
+    "FastAPI on uvicorn": ("fastapi", "uvicorn", "uvloop"),
+    "FastAPI on Granian": ("fastapi", "granian", "uvloop"),
+    "Litestar on uvicorn": ("litestar", "uvicorn", "uvloop"),
+    "Litestar on Granian": ("litestar", "granian", "uvloop"),
+}
+OPTIONS = {
+    OURS: (),
+    **FRAMEWORKS,
+    AIOHTTP: ("aiohttp", "uvloop"),
+    GRPC: ("grpc",),
+    GRPC_UVLOOP: ("grpc", "uvloop"),
+}
+BESIDE_AIOHTTP = Relative(factor=0.6, peers=(AIOHTTP,))
 
 
-def _entrants(peer: str, size: int) -> tuple[Entrant, ...]:
-    return (
-        Entrant(system=OURS, worker=WORKER, size=size),
-        Entrant(system=INLINE, worker=WORKER, size=size, options=("inline",), tuned=True),
-        Entrant(system=peer, worker=WORKER, size=size, options=("bare",)),
+def _entrants(size: int, *peers: str) -> tuple[Entrant, ...]:
+    return tuple(
+        Entrant(system=system, worker=WORKER, size=size, options=OPTIONS[system])
+        for system in (OURS, *peers)
+    )
+
+
+def _http(name: str, title: str, *more: Relative, size: int, factor: float) -> Work:
+    targets = (Relative(factor=factor, peers=tuple(FRAMEWORKS)), *more)
+    return Work(
+        name=name,
+        title=f"HTTP, CPU per call: {title}",
+        unit=MICROSECONDS,
+        entrants=_entrants(size, *(peer for target in targets for peer in target.peers)),
+        targets=targets,
+    )
+
+
+def _grpc(name: str, title: str, *, size: int, factor: float) -> Work:
+    return Work(
+        name=name,
+        title=f"gRPC, CPU per call: {title}",
+        unit=MICROSECONDS,
+        entrants=_entrants(size, GRPC, GRPC_UVLOOP),
+        targets=(Relative(factor=factor, peers=(GRPC,)),),
     )
 
 
 SERVING_WORKS = (
-    Work(
-        name="http-call",
-        title="HTTP: add two integers, per CPU second",
-        unit=THOUSANDS_PER_S,
-        entrants=_entrants(AIOHTTP, 8_000),
-        targets=(Relative(factor=0.6, peers=(AIOHTTP,)),),
-    ),
-    Work(
-        name="http-models",
-        title="HTTP: return 100 models, per CPU second",
-        unit=THOUSANDS_PER_S,
-        entrants=(
-            Entrant(system=OURS, worker=WORKER, size=600),
-            Entrant(system=AIOHTTP, worker=WORKER, size=4_000, options=("bare",)),
-        ),
-        targets=(Relative(factor=0.6, peers=(AIOHTTP,)),),
-    ),
-    Work(
-        name="grpc-call",
-        title="gRPC: add two integers, per CPU second",
-        unit=THOUSANDS_PER_S,
-        entrants=_entrants(GRPC, 3_000),
-        targets=(Relative(factor=0.8, peers=(GRPC,)),),
-    ),
+    _http("http-call-async", "add, async", size=2_000, factor=1.0),
+    _http("http-order-async", "20 fields, async", size=1_500, factor=1.0),
+    _http("http-call", "add, sync", BESIDE_AIOHTTP, size=1_200, factor=1.3),
+    _http("http-order", "20 fields, sync", size=1_000, factor=1.3),
+    _http("http-models", "100 models", BESIDE_AIOHTTP, size=300, factor=1.0),
+    _grpc("grpc-call-async", "add, async", size=1_200, factor=0.7),
+    _grpc("grpc-call", "add, sync", size=1_200, factor=0.55),
 )

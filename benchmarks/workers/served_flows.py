@@ -1,196 +1,142 @@
-"""Flows over HTTP and gRPC, beside handlers that do the same with nothing around them.
+"""Flows over HTTP and gRPC, beside web frameworks and bare handlers that do the same.
 
-Each value is calls per second of the server's CPU time, with 64 calls in flight. CPU time leaves
-out what the client costs on the same machine.
+Each value is the CPU time of all the server's processes per call, with 64 calls in flight. CPU time
+leaves out what the client costs on the same machine. Every answer is checked.
 
-http-call, grpc-call: a sync flow adds two integers.
-http-models: a sync flow returns a list of 100 pydantic models.
-
-Holon has its defaults, so the flow runs in a thread. The option `inline` runs it on the event loop.
-With `bare` the server is plain aiohttp or grpc.aio.
+Without options the server is `holon serve`. The options name a peer: `fastapi` or `litestar`,
+followed by `uvicorn` or `granian`; or `aiohttp` or `grpc`, which `uvloop` may follow.
 """
 
 import asyncio
 import json
 import re
-import subprocess
 import sys
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
-from typing import Any
+from pathlib import Path
 
-import psutil
-from pydantic import BaseModel, TypeAdapter
+from benchmarks.workers._serve import options, serve, warm_up_size
+from benchmarks.workers._served_data import ORDER, PAGE, PAIR, SUM
+from benchmarks.workers._server_process import Server, ServerFailed, started
 
-from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
-from holon_actors import flow
-
-CONNECTIONS = 64
-MODELS = 100
+IN_FLIGHT = 64
+FLOWS = Path(__file__).with_name("_served_holon.py")
+GRPC_PAIR = b"\x08\x05\x10\x03"  # x = 5, y = 3
+GRPC_SUM = b"\x08\x08"  # result = 8
+ASGI_SERVERS = {
+    "uvicorn": ("--http", "httptools", "--no-access-log"),
+    "granian": ("--interface", "asgi", "--no-access-log"),
+}
 _CONTENT_LENGTH = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
-_kept: list[object] = []
+
+Call = Callable[[], Awaitable[None]]
+Client = Callable[[int], AbstractAsyncContextManager[list[Call]]]
 
 
-class Order(BaseModel):
-    """A row of a typical list endpoint."""
-
-    id: int
-    customer: str
-    item: str
-    quantity: int
-    price: float
-    paid: bool
-    tags: list[str]
-    note: str | None = None
-
-
-ORDERS = [
-    Order(id=n, customer="Ada", item="tea", quantity=2, price=3.5, paid=True, tags=["new", "gift"])
-    for n in range(MODELS)
-]
+def server_command(protocol: str, peer: Sequence[str]) -> list[str]:
+    """The command that starts Holon, or the peer that the options name, on a free port."""
+    if not peer:
+        script = "from holon_actors.cli.main import main; main()"
+        return [sys.executable, "-c", script, "serve", str(FLOWS), f"--{protocol}", "0"]
+    if peer[0] in ("aiohttp", "grpc"):
+        return [sys.executable, "-m", "benchmarks.workers._served_bare", *peer]
+    framework, server = peer[:2]
+    return [
+        *(sys.executable, "-m", server, *ASGI_SERVERS[server]),
+        *("--host", "127.0.0.1", "--port", "0", "--loop", "uvloop", "--log-level", "warning"),
+        *("--factory", f"benchmarks.workers._served_asgi:{framework}"),
+    ]
 
 
-def add(x: int, y: int) -> int:
-    """Return the sum."""
-    return x + y
-
-
-def orders(offset: int, limit: int) -> list[Order]:
-    """Return one page of orders."""
-    return ORDERS[offset : offset + limit]
-
-
-def _flows() -> list[Any]:
-    settings: dict[str, Any] = {"isolation": "inline"} if "inline" in options() else {}
-    return [flow(function, **settings) for function in (add, orders)]
-
-
-async def _http_server(bare: bool) -> int:
-    if not bare:
-        from holon_actors.integrations.http import HttpServer
-
-        server = HttpServer(flows=_flows())
-        await server.start()
-        return server.port
-    from aiohttp import web
-
-    to_json = TypeAdapter(list[Order]).dump_json
-
-    async def handle_add(request: web.Request) -> web.Response:
-        return web.json_response(add(**await request.json()))
-
-    async def handle_orders(request: web.Request) -> web.Response:
-        return web.json_response(body=to_json(orders(**await request.json())))
-
-    application = web.Application()
-    application.router.add_post("/add", handle_add)
-    application.router.add_post("/orders", handle_orders)
-    runner = web.AppRunner(application, access_log=None)
-    await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0).start()
-    return int(runner.addresses[0][1])
-
-
-async def _grpc_server(bare: bool) -> int:
-    import grpc
-
-    from holon_actors.integrations.grpc import GrpcServer
-
-    if not bare:
-        server = GrpcServer(flows=_flows())
-        await server.start()
-        return server.port
-
-    async def handle(request: bytes, _: object) -> bytes:
-        return request
-
-    plain = grpc.aio.server()
-    method = grpc.unary_unary_rpc_method_handler(handle)
-    plain.add_generic_rpc_handlers(
-        (grpc.method_handlers_generic_handler("holon.Flows", {"add": method}),)
-    )
-    port = plain.add_insecure_port("127.0.0.1:0")
-    await plain.start()
-    _kept.append(plain)  # it stops when its last reference is dropped
-    return int(port)
-
-
-async def _serve_until_killed(start: Callable[[bool], Awaitable[int]], _size: int) -> float:
-    print(await start("bare" in options()), flush=True)
-    return await asyncio.Future[float]()
-
-
-@contextmanager
-def _other_process(protocol: str) -> Iterator[tuple[psutil.Process, int]]:
-    """Start a server. Yields its process and its port."""
-    module = "benchmarks.workers.served_flows"
-    command = [sys.executable, "-m", module, f"{protocol}-server", "0", *options()]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            assert process.stdout is not None
-            yield psutil.Process(process.pid), int(process.stdout.readline())
-        finally:
-            process.kill()
-
-
-def _cpu_s(process: psutil.Process) -> float:
-    times = process.cpu_times()
-    return float(times.user + times.system)
-
-
-async def measured(protocol: str, send: Callable[[int, int], Awaitable[None]], count: int) -> float:
-    """Calls per second of the server's CPU time."""
-    with _other_process(protocol) as (process, port):
-        await send(port, warm_up_size(count))
-        before = _cpu_s(process)
-        await send(port, count)
-        return count / (_cpu_s(process) - before)
-
-
-async def _post(path: str, data: object, expected: object, port: int, count: int) -> None:
+@asynccontextmanager
+async def http_client(
+    path: str, data: object, expected: object, port: int
+) -> AsyncIterator[list[Call]]:
+    """One call per open connection. It raises `ServerFailed` if the answer is wrong."""
     body = json.dumps(data)
     head = f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
     request = f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
-    calls = iter(range(count))
+    correct: set[bytes] = set()  # parsing each copy would make the client slower than the server
 
-    async def use_connection() -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        for _ in calls:
-            writer.write(request)
-            headers = await reader.readuntil(b"\r\n\r\n")
-            length = _CONTENT_LENGTH.search(headers)
-            assert length is not None, headers
-            assert json.loads(await reader.readexactly(int(length[1]))) == expected, headers
-        writer.close()
+    async def call(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(request)
+        headers = await reader.readuntil(b"\r\n\r\n")
+        length = _CONTENT_LENGTH.search(headers)
+        if length is None or not headers.startswith(b"HTTP/1.1 200"):
+            raise ServerFailed(f"wrong answer: {headers!r}")
+        answer = await reader.readexactly(int(length[1]))
+        if answer not in correct and json.loads(answer) != expected:
+            raise ServerFailed(f"wrong answer: {answer[:200]!r}")
+        correct.add(answer)
 
-    await asyncio.gather(*(use_connection() for _ in range(CONNECTIONS)))
+    async with AsyncExitStack() as stack:
+        calls: list[Call] = []
+        for _ in range(IN_FLIGHT):
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            stack.callback(writer.close)
+            calls.append(partial(call, reader, writer))
+        yield calls
 
 
-async def _invoke(port: int, count: int) -> None:
+@asynccontextmanager
+async def grpc_client(method: str, port: int) -> AsyncIterator[list[Call]]:
+    """Calls that share one channel. Each raises `ServerFailed` if the answer is wrong."""
     import grpc
 
-    calls = iter(range(count))
-    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
-        call = channel.unary_unary("/holon.Flows/add")
+    async with grpc.aio.insecure_channel(
+        f"127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)]
+    ) as channel:
+        invoke = channel.unary_unary(f"/holon.Flows/{method}")
 
-        async def use_call() -> None:
-            for _ in calls:
-                await call(b"\x08\x05\x10\x03")  # x = 5, y = 3
+        async def call() -> None:
+            answer = await invoke(GRPC_PAIR)
+            if answer != GRPC_SUM:
+                raise ServerFailed(f"wrong answer: {answer!r}")
 
-        await asyncio.gather(*(use_call() for _ in range(CONNECTIONS)))
+        yield [call] * IN_FLIGHT
+
+
+async def _send(calls: list[Call], count: int) -> None:
+    async def repeat(call: Call, remaining: Iterator[int]) -> None:
+        for _ in remaining:
+            await call()
+
+    remaining = iter(range(count))
+    await asyncio.gather(*(repeat(call, remaining) for call in calls))
+
+
+async def _cpu_per_call(server: Server, client: Client, count: int) -> float:
+    async with client(server.port) as calls:
+        await _send(calls, max(warm_up_size(count), IN_FLIGHT))
+        before = server.cpu_s()
+        await _send(calls, count)
+        return (server.cpu_s() - before) / count
+
+
+def measured(protocol: str, client: Client, count: int) -> float:
+    """Seconds of the server's CPU time per call."""
+    with started(server_command(protocol, options())) as server:
+        return asyncio.run(_cpu_per_call(server, client, count))
+
+
+def _http(path: str, data: object, expected: object) -> Callable[[int], float]:
+    return partial(measured, "http", partial(http_client, path, data, expected))
+
+
+def _grpc(method: str) -> Callable[[int], float]:
+    return partial(measured, "grpc", partial(grpc_client, method))
 
 
 if __name__ == "__main__":
-    post_add = partial(_post, "/add", {"x": 5, "y": 3}, 8)
-    page = [order.model_dump() for order in ORDERS]
-    post_orders = partial(_post, "/orders", {"offset": 0, "limit": MODELS}, page)
     serve(
         {
-            "http-call": on_loop(partial(measured, "http", post_add)),
-            "http-models": on_loop(partial(measured, "http", post_orders)),
-            "grpc-call": on_loop(partial(measured, "grpc", _invoke)),
-            "http-server": on_loop(partial(_serve_until_killed, _http_server)),
-            "grpc-server": on_loop(partial(_serve_until_killed, _grpc_server)),
+            "http-call-async": _http("/add_async", PAIR, SUM),
+            "http-order-async": _http("/echo_async", ORDER, ORDER),
+            "http-call": _http("/add", PAIR, SUM),
+            "http-order": _http("/echo", ORDER, ORDER),
+            "http-models": _http("/orders", PAIR, PAGE),
+            "grpc-call-async": _grpc("add_async"),
+            "grpc-call": _grpc("add"),
         }
     )

@@ -25,3 +25,12 @@ def test_a_package_that_is_not_installed_is_absent(monkeypatch: pytest.MonkeyPat
 def test_pinning_is_absent_where_the_platform_cannot(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr("os.sched_setaffinity", raising=False)
     assert absent("plain", ("one-core",)) == "a way to pin to one core"
+
+
+@pytest.mark.parametrize("missing", ["litestar", "uvicorn", "httptools", "uvloop"])
+def test_a_web_peer_is_absent_if_any_of_its_packages_is(
+    missing: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("benchmarks.presence.find_spec", lambda name: name != missing or None)
+    assert absent("served_flows", ("litestar", "uvicorn", "uvloop")) == missing
+    assert absent("served_flows") is None
