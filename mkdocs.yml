@@ -42,6 +42,7 @@ nav:
       - Migration: migration.md
   - Build:
       - HTTP and gRPC: serving.md
+      - Building an API: api.md
       - Kafka: kafka.md
       - Redis: redis.md
       - Coordinators and workers: cluster.md

@@ -30,13 +30,16 @@ def run_interruptible(
     body: Coroutine[Any, Any, T],
     notice: str = "cancelling",
     loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
+    *,
+    is_supervised: bool = False,
 ) -> T:
     """Run `body` on a new event loop and return its result. `notice` says what the first signal
-    has begun; an empty one is not printed.
+    has begun; an empty one is not printed. A process that `is_supervised` ignores further signals:
+    a service manager and its supervisor may each send one.
 
     Raises Interrupted if a signal ended it. Errors of `body` pass through.
     """
-    interrupts = _Interrupts(notice)
+    interrupts = _Interrupts(notice, is_supervised)
     try:
         with interrupts, asyncio.Runner(loop_factory=loop_factory) as runner:
             return runner.run(interrupts.guard(body))
@@ -50,8 +53,9 @@ def run_interruptible(
 class _Interrupts:
     """The signal handlers that are installed while a body runs."""
 
-    def __init__(self, notice: str) -> None:
+    def __init__(self, notice: str, is_supervised: bool = False) -> None:
         self._notice = notice
+        self._is_supervised = is_supervised
         self.signal_number: int | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._task: asyncio.Task[Any] | None = None
@@ -64,7 +68,7 @@ class _Interrupts:
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._previous.items():
-            signal.signal(number, handler)
+            signal.signal(number, signal.SIG_IGN if self._is_supervised else handler)
 
     async def guard(self, body: Coroutine[Any, Any, T]) -> T:
         """Await `body` in the task that the first signal cancels."""
@@ -77,6 +81,8 @@ class _Interrupts:
 
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:
         if self.signal_number is not None:
+            if self._is_supervised:
+                return
             kill_and_exit(128 + number)
 
         self.signal_number = number

@@ -78,7 +78,9 @@ def load_function(where: str) -> Callable[..., Any]:
     if name is None:
         raise ConfigError(f"{where!r} names no function: write FILE:NAME")
     module = _load(source)
-    functions = {key: value for key, value in vars(module).items() if callable(value)}
+    functions: dict[str, Callable[..., Any]] = {
+        key: value for key, value in vars(module).items() if callable(value)
+    }
     if name in functions:
         return functions[name]
     own = [

@@ -49,7 +49,7 @@ class Route:
     timeout: float | str | None = None
 
     def __post_init__(self) -> None:
-        if not isinstance(self.pattern, str) or self.method not in METHODS:
+        if type(self.pattern) is not str or self.method not in METHODS:
             raise self._invalid(f"expected one of {', '.join(METHODS)}, and a path")
         if not self.path.startswith("/") or re.search(r"[\s?#]", self.path):
             raise self._invalid('the path must start with "/", and have no space and no query')

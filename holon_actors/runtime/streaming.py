@@ -117,6 +117,7 @@ class _Outlet:
         """Note that the running flow has begun. Called on the loop or in the flow's thread."""
         if not self._keeps_slot:
             execution = current_execution.get()
+            assert execution is not None
             self._loop.call_soon_threadsafe(_free_slot, execution, execution.lease)
 
     def put_from_thread(self, item: Any) -> None:

@@ -140,7 +140,7 @@ class FileResponse:
         elif isinstance(content_or_path, str | os.PathLike):
             self.path = Path(content_or_path).absolute()
         else:
-            kind = type(content_or_path).__name__
+            kind = type(content_or_path).__name__  # type: ignore[unreachable]
             raise ConfigError(f"FileResponse: expected bytes or a path, got {kind}")
         self.filename = None if filename is None else base_name(filename)
         self.content_type = content_type or _type_of(self.filename or str(self.path or ""))

@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.leases import SlotLease
-from holon_actors.runtime.planner import SLICE_S, Planner
+from holon_actors.runtime.planner import SLICE_S, Pace, Planner
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from tests.support.soak import runs
 
@@ -283,3 +283,21 @@ PlannerMachine.TestCase.settings = settings(
     max_examples=runs(60, quick=10), stateful_step_count=40, deadline=None
 )
 TestPlannerMachine = PlannerMachine.TestCase
+
+
+def test_quick_jobs_share_a_slice_although_slots_are_free_and_wait_behind_no_other_job() -> None:
+    planner = make(max_concurrency=10)
+    for is_quick in (True, True, True, False, True):
+        planner.push(Job(is_quick=is_quick), 0, 0.0)
+    assert [len(lease.jobs) for lease in planner.plan(0.0, over_limit=False).grants] == [3, 1, 1]
+
+
+def test_a_flow_counts_as_quick_after_many_quick_runs_and_no_longer_after_a_slow_one() -> None:
+    pace = Pace()
+    pace.note(0.0)
+    assert not pace.is_quick
+    for _ in range(100):
+        pace.note(0.00001)
+    assert pace.is_quick
+    pace.note(0.01)
+    assert not pace.is_quick

@@ -83,7 +83,7 @@ _OPTIONS: dict[str, tuple[Any, str | None, str]] = {
     "--grpc-max-connection-age": (
         DURATION,
         "DURATION",
-        "Ask gRPC clients to reconnect after this time. Default: never.",
+        "Ask gRPC clients to reconnect after this time. Default: never, or 10s with --processes.",
     ),
 }
 _KEEPALIVE = {
@@ -201,7 +201,7 @@ class ProtocolOptions:
 
         if self.access_log:  # whatever --log-level says
             logging.getLogger("holon_actors.access").setLevel(logging.INFO)
-        options = common | {
+        options: dict[str, Any] = common | {
             "host": address[0],
             "cors": self.cors,
             "access_log": self.access_log,
@@ -218,18 +218,24 @@ class ProtocolOptions:
         self, address: Address, process: ServedProcess | None, common: dict[str, Any]
     ) -> Any:
         from holon_actors.integrations import grpc  # noqa: PLC0415  # an extra
-        from holon_actors.integrations.grpc.shared_port import SharedPortGrpcServer  # noqa: PLC0415
+        from holon_actors.integrations.grpc import shared_port  # noqa: PLC0415
 
         given = {name: getattr(self, own) for own, name in _KEEPALIVE.items()}
+        if process is not None and self.grpc_max_connection_age is None:
+            given["max_connection_age"] = shared_port.CONNECTION_AGE_S
         keepalive = grpc.KeepAlive(**{name: s for name, s in given.items() if s is not None})
-        options = common | {"host": address[0], "lock": self.proto_lock, "keepalive": keepalive}
+        options: dict[str, Any] = common | {
+            "host": address[0],
+            "lock": self.proto_lock,
+            "keepalive": keepalive,
+        }
         if self.tls_cert is not None and self.tls_key is not None:
             options["credentials"] = grpc.server_credentials(
                 self.tls_cert, self.tls_key, self.tls_clients
             )
         if process is None:
             return grpc.GrpcServer(port=address[1], **options)
-        return SharedPortGrpcServer(port=process.grpc_port, **options)
+        return shared_port.SharedPortGrpcServer(port=process.grpc_port, **options)
 
 
 def _listed(text: str | None) -> list[str]:

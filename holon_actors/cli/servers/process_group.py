@@ -50,11 +50,11 @@ class _Member:
         self.link: ProcessLink
         self.flows: asyncio.Future[list[str] | None] = asyncio.get_running_loop().create_future()
         self.ready_at = 0.0
-        self.is_terminated = False  # a second signal would end its drain
+        self.is_ending = False  # a signal may then find it without its handler
 
     def terminate(self) -> None:
-        if not self.is_terminated:
-            self.is_terminated = True
+        if not self.is_ending:
+            self.is_ending = True
             with suppress(ProcessLookupError):
                 self.process.terminate()
 
@@ -224,6 +224,7 @@ class ProcessGroup(Startable):
         if self._distributor is not None:
             self._distributor.add(member.channel)
         if before is not None:
+            before.is_ending = True
             self._close_channel(before)
 
     def _close_channel(self, member: _Member) -> None:

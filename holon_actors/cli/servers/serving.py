@@ -153,12 +153,14 @@ def serve(
     uvloop: bool = False,
 ) -> None:
     """Run a server until a signal comes, and exit with the right code. `describe(server)`
-    returns what to print once the server has started; without it, nothing is printed. With
+    returns what to print once the server has started; a supervised process has none. With
     `uvloop`, that is used if it is installed.
     """
     with _logging(options):
         notice, loop = "" if describe is None else "draining", _uvloop() if uvloop else None
-        abandoned = run_interruptible(_serve(make, options, describe), notice, loop)
+        abandoned = run_interruptible(
+            _serve(make, options, describe), notice, loop, is_supervised=describe is None
+        )
     if abandoned:
         click.get_current_context().exit(ExitCode.FAILED)
 

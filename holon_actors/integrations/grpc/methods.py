@@ -6,7 +6,7 @@ import asyncio
 import logging
 import os
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeAlias
 
 import grpc
 from google.protobuf import descriptor_pool, struct_pb2
@@ -49,7 +49,7 @@ _TRACE_ID = "x-trace-id"  # in the trailing metadata
 
 _log = logging.getLogger("holon_actors")
 
-Context = grpc.aio.ServicerContext
+Context: TypeAlias = grpc.aio.ServicerContext
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,8 +188,7 @@ class _Method:
                 handler.cancel()
                 await asyncio.get_running_loop().create_future()
 
-        handler = asyncio.current_task()
-        assert handler is not None
+        handler: Any = asyncio.current_task()
         call = await self._call_of(data, context)
         answer = await self._flows.answer(call, put)
         if answer.code is not Code.OK:

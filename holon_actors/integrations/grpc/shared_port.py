@@ -1,10 +1,28 @@
-"""A gRPC server in one of several processes, which all listen on one port."""
+"""A gRPC server in one of several processes, which all listen on one port.
+
+`grpc.aio` can stop listening only together with the server, and then cancels the calls that have
+arrived but not begun. So a server that retires takes its listening sockets away by itself, and
+waits until its connections have reached their maximum age, at which clients reconnect without loss.
+"""
 
 from __future__ import annotations
 
-from holon_actors.integrations.grpc.server import GrpcServer
+import asyncio
+import os
+import socket
+from typing import Any
 
-__all__ = ["SharedPortGrpcServer"]
+import psutil
+
+from holon_actors.integrations.grpc.server import GrpcServer, KeepAlive
+from holon_actors.typed_values.units import parse_duration
+
+__all__ = ["CONNECTION_AGE_S", "SharedPortGrpcServer"]
+
+CONNECTION_AGE_S = 10.0  # the default; it also spreads clients over new processes
+_JITTER = 1.1  # gRPC adds up to a tenth to the age
+_RECONNECT_S = 2.0  # for a client to learn of the end of its connection
+_CHECK_S = 0.2
 
 
 class SharedPortGrpcServer(GrpcServer):
@@ -12,8 +30,25 @@ class SharedPortGrpcServer(GrpcServer):
 
     _shares_port = True
 
+    def __init__(self, *, keepalive: KeepAlive, **options: Any) -> None:
+        assert keepalive.max_connection_age is not None
+        super().__init__(keepalive=keepalive, **options)
+        self._age_s = parse_duration(keepalive.max_connection_age)
+
     async def retire(self, timeout: float) -> None:
-        """Stop listening, ask clients to reconnect, and wait for the calls in flight."""
-        assert self._listener is not None
+        """Stop listening, and serve until all clients have been asked to reconnect."""
         self._drain_delay_s = 0.0
-        await self._listener.stop(timeout)
+        for descriptor in self._sockets(psutil.CONN_LISTEN):
+            # gRPC goes on using the descriptor, so a socket that nobody knows takes its place.
+            with socket.create_server(("127.0.0.1", 0)) as unused:
+                unused.setblocking(False)
+                os.dup2(unused.fileno(), descriptor, inheritable=False)
+        clock = asyncio.get_running_loop().time
+        ends = clock() + min(timeout, self._age_s * _JITTER + _RECONNECT_S)
+        while clock() < ends and self._sockets(psutil.CONN_ESTABLISHED):  # noqa: ASYNC110
+            await asyncio.sleep(_CHECK_S)
+
+    def _sockets(self, status: str) -> list[int]:
+        process: Any = psutil.Process()
+        found = (getattr(process, "net_connections", None) or process.connections)("tcp")
+        return [each.fd for each in found if each.status == status and each.laddr.port == self.port]

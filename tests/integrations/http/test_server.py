@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import socket
+import threading
 from typing import Any
 
 import aiohttp
@@ -198,3 +199,17 @@ async def test_a_refusal_that_a_flow_meets_is_its_own_failure(is_full: bool) -> 
     async with HttpServer(flows=[outer]) as server:
         status, problem, _ = await Browser(server).send("POST", "/outer")
     assert (status, "secret" in str(problem)) == (500, False)
+
+
+async def test_calls_of_a_quick_sync_flow_still_run_concurrently_once_it_blocks() -> None:
+    barrier = threading.Barrier(8)
+
+    def meet(blocks: bool) -> bool:
+        return blocks and barrier.wait(60) >= 0
+
+    server = HttpServer(flows=[meet])
+    for _ in range(200):
+        await Browser(server).send("POST", "/meet", False)
+    found = await asyncio.gather(*(Browser(server).send("POST", "/meet", True) for _ in range(8)))
+    await server.stop()
+    assert [each[:2] for each in found] == [(200, True)] * 8

@@ -1,0 +1,35 @@
+"""A real server with a client that returns status and body."""
+
+from __future__ import annotations
+
+import json
+from contextlib import asynccontextmanager
+from typing import Any, NamedTuple
+
+import aiohttp
+from yarl import URL
+
+from holon_actors.integrations.http import HttpServer
+
+
+class Reply(NamedTuple):
+    status: int
+    body: Any
+    headers: Any
+
+
+@asynccontextmanager
+async def serving(flows: Any, **options: Any):
+    """Yield `send("GET /path", ...)`, which takes the arguments of aiohttp's `request`."""
+    async with HttpServer(flows=flows, **options) as server, aiohttp.ClientSession() as http:
+
+        async def send(line: str, **given: Any) -> Reply:
+            method, path = line.split(" ")
+            url = URL(server.address + path, encoded=True)
+            async with http.request(method, url, **given) as response:
+                body = await response.read()
+            is_json = body and response.content_type.endswith(("/json", "+json"))
+            return Reply(response.status, json.loads(body) if is_json else body, response.headers)
+
+        send.server, send.http = server, http
+        yield send
