@@ -48,6 +48,10 @@ load().then(spec => SwaggerUIBundle({
   spec, dom_id: '#docs', validatorUrl: null, plugins: spec === locked ? [reloadWithToken] : [],
 }));
 """
+# All errors have the same form, which the page shows once, among the schemas.
+_STYLE = """
+.response:not([data-code^="2"])[data-code] :is(.response-controls, .model-example) {display: none}
+"""
 _HASH = base64.b64encode(hashlib.sha256(_SCRIPT.encode()).digest()).decode()
 # Browsers load nothing from elsewhere, whatever the names and descriptions of flows have in them.
 _POLICY = (
@@ -65,7 +69,8 @@ def docs_response(path: str, title: str) -> Response:
         return Response(status=200 if content else 404, headers=headers, body=content)
     if _file("swagger-ui.css"):
         body = (
-            '<link rel="stylesheet" href="docs/swagger-ui.css"><main id="docs"></main>'
+            f'<link rel="stylesheet" href="docs/swagger-ui.css"><style>{_STYLE}</style>'
+            '<main id="docs"></main>'
             f'<script src="docs/swagger-ui-bundle.js"></script><script>{_SCRIPT}</script>'
         )
     else:

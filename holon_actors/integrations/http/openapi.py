@@ -84,8 +84,14 @@ def openapi(
     for endpoint in endpoints:
         operations = paths.setdefault(endpoint.path.replace(":path}", "}"), {})
         for method in endpoint.methods[:1] if endpoint.binding.is_declared else endpoint.methods:
-            operations[method.lower()] = _shared(_operation(endpoint, method), schemas)
-    _make_ids_unique([each for operations in paths.values() for each in operations.values()])
+            operations[method.lower()] = _operation(endpoint, method)
+    every = [each for operations in paths.values() for each in operations.values()]
+    _make_ids_unique(every)
+    for operation in every:
+        operation["responses"] = _shared(operation["responses"], schemas)
+    of_results = frozenset(schemas)
+    for operation in every:
+        operation.update(_shared(operation, schemas, of_results))
     document: Schema = {
         "openapi": "3.1.0",
         "info": {"title": title, "version": version},
@@ -247,7 +253,7 @@ def _named(schema: Schema) -> Schema:
     """Return the schema of a class as a reference to its definition, so that it is described once.
     It has no number that JSON lacks, such as a default of infinity.
     """
-    schema = _finite(schema)
+    schema = dict(_finite(schema))
     if "title" not in schema or not ("properties" in schema or "enum" in schema):
         return schema
     definitions = schema.pop("$defs", {})
@@ -275,22 +281,24 @@ def _is_json(value: Any) -> bool:
     return not isinstance(value, float) or math.isfinite(value)
 
 
-def _shared(schema: Any, schemas: dict[str, Any]) -> Any:
-    """Return a schema whose definitions are in the components of the document. A definition gets a
-    number if another one has its name: two classes may, or one class as input and as output.
+def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = frozenset()) -> Any:
+    """Return a schema whose definitions are in the components of the document. A definition is
+    renamed if another one has its name: two classes may, or one class as input and as output.
     """
     if isinstance(schema, list):
-        return [_shared(each, schemas) for each in schema]
+        return [_shared(each, schemas, of_results) for each in schema]
     if not isinstance(schema, dict):
         return schema
     # Each parameter has definitions of its own.
-    own = {key: _shared(value, schemas) for key, value in schema.items() if key != "$defs"}
+    own = {
+        key: _shared(each, schemas, of_results) for key, each in schema.items() if key != "$defs"
+    }
     definitions = schema.get("$defs")
     if not definitions:
         return own
     numbers = dict.fromkeys(definitions, 1)
     while True:  # a new name changes the definitions that refer to it
-        names = {name: name if n == 1 else f"{name}-{n}" for name, n in numbers.items()}
+        names = {name: _renamed(name, n, name in of_results) for name, n in numbers.items()}
         places = {f"#/$defs/{old}": f"#/components/schemas/{new}" for old, new in names.items()}
         moved = {name: _moved(each, places) for name, each in definitions.items()}
         for name, each in moved.items():
@@ -302,6 +310,13 @@ def _shared(schema: Any, schemas: dict[str, Any]) -> Any:
             return _moved(own, places)
         for name in taken:
             numbers[name] += 1
+
+
+def _renamed(name: str, attempt: int, is_of_result: bool) -> str:
+    """Return the name to try. The input form of a result is "-Input", in any order of routes."""
+    if is_of_result and attempt > 1:
+        name, attempt = f"{name}-Input", attempt - 1
+    return name if attempt == 1 else f"{name}-{attempt}"
 
 
 def _moved(schema: Any, places: dict[str, str]) -> Any:
