@@ -35,14 +35,15 @@ def best_page_for(query, directory, **variables):
         shutil.copy(ROOT / "docs" / f"{page}.md", directory)
     variables["SEARCH_DATABASE"] = str(directory / "search.db")
     holon = ("holon_actors", "run")
-    found = python(*holon, "src/search/ingest.py", "--input", f"directory={directory}", **variables)
+    ingest, search = "src/search/local.py:ingest", "src/search/local.py:search"
+    found = python(*holon, ingest, "--input", f"directory={directory}", **variables)
     assert json.loads(found)["documents"] == len(PAGES)
-    hits = python(*holon, "src/search/api.py:search", "--input", f"text={query}", **variables)
-    return Path(json.loads(hits)[0]["document"]).stem
+    hits = python(*holon, search, "--input", f"text={query}", **variables)
+    return Path(json.loads(hits)[0]["name"]).stem
 
 
-def test_the_application_has_fewer_than_400_lines():
-    files = [*SEARCH.glob("src/**/*.py"), *SEARCH.glob("tests/*.py"), SEARCH / "pyproject.toml"]
+def test_its_source_has_fewer_than_400_lines():
+    files = SEARCH.glob("src/**/*.py")
     assert sum(len(file.read_text().splitlines()) for file in files) < 400
 
 

@@ -2,12 +2,15 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from search.api import add, search, split
+from search import api
 from search.embedding import embedder, lexical
-from search.ingest import ingest
-from search.settings import Settings, settings
+from search.local import ingest, search
+from search.pipelines import split
+from search.settings import Settings, settings, users_by_token
 
-from holon_actors import Engine, FlowInputError, ResourceError
+from holon_actors import Engine, FlowInputError, NotFound, ResourceError, Unauthenticated, as_caller
+from holon_actors.integrations.http import UploadFile
+from holon_actors.serving import Credentials
 
 TEXTS = {
     "bread.txt": "Knead the dough, let it rise overnight, and bake it in a hot oven.",
@@ -36,7 +39,7 @@ def write_texts(directory, encoding="utf-8"):
 
 def test_splitting_loses_no_word():
     text = "A title\n\n" + "word " * 250 + "\n\nThe end"
-    passages = split("long", text).passages
+    passages = split("ada", "long", text).passages
     assert [len(each.split()) for each in passages] == [2, 100, 100, 52]
     assert " ".join(passages).split() == text.split()
 
@@ -49,14 +52,50 @@ async def test_files_are_found_by_their_words(encoding, tmp_path, without_model)
 
 
 async def test_a_document_replaces_an_earlier_one_of_its_name(without_model):
-    assert await search("anything") == []
-    await add("notes", "first draft")
-    await add("notes", "second draft")
-    assert [hit.text for hit in await search("draft")] == ["second draft"]
+    with as_caller("ada"):
+        assert await api.search("anything") == []
+        first = await api.upload(UploadFile(b"first draft", filename="notes"))
+        assert await api.upload(UploadFile(b"second draft"), name="notes") == first
+        assert [hit.text for hit in await api.search("draft")] == ["second draft"]
+        assert api.download(first.id).read() == b"second draft"
+
+
+async def test_only_its_owner_can_find_read_and_delete_a_document(without_model):
+    with as_caller("ada"):
+        stored = await api.upload(UploadFile(b"a draft", filename="notes"))
+    with as_caller("bob"):
+        assert await api.search("draft") == []
+        for each in (api.document, api.download, api.delete):
+            with pytest.raises(NotFound):
+                each(stored.id)
+    with as_caller("ada"):
+        assert api.document(stored.id) == stored
+        api.delete(stored.id)
+        assert await api.search("draft") == []
+
+
+async def test_the_api_never_acts_as_the_user_of_the_command_line(tmp_path, without_model):
+    await ingest(write_texts(tmp_path))
+    with pytest.raises(Unauthenticated):
+        await api.search("dough")
+
+
+def test_a_token_names_its_user():
+    known = Settings(users=users_by_token("ada:secret, bob:other"))
+    assert api.authenticate(Credentials("other"), settings=known) == "bob"
+    for token in (None, "secre", "sécret", "ada"):
+        with pytest.raises(Unauthenticated):
+            api.authenticate(Credentials(token), settings=known)
+
+
+@pytest.mark.parametrize("text", ["ada", "ada:", ":secret", "ada:same,bob:same"])
+def test_incomplete_and_shared_tokens_are_rejected(text):
+    with pytest.raises(ValueError, match="SEARCH_TOKENS"):
+        users_by_token(text)
 
 
 async def test_a_database_of_another_model_is_rejected(database, without_model):
-    await add("notes", "a draft")
+    await search("draft")
     with settings.override(Settings(database, "other")), pytest.raises(ResourceError):
         await search("draft")
 
@@ -67,7 +106,7 @@ async def test_concurrent_queries_on_an_engine_get_their_own_results(tmp_path, w
         found = await asyncio.gather(*(engine.submit(search, q) for q in ["dough", "tyre"] * 32))
         with pytest.raises(FlowInputError):
             await engine.execute(search, {"text": "dough", "limit": 0})
-    assert [Path(hits[0].document).stem for hits in found] == ["bread", "bicycle"] * 32
+    assert [Path(hits[0].name).stem for hits in found] == ["bread", "bicycle"] * 32
 
 
 @pytest.mark.model
@@ -76,4 +115,4 @@ async def test_the_model_finds_a_text_that_shares_no_word_with_the_query(tmp_pat
         await engine.execute(ingest, write_texts(tmp_path))
         for query, name in [("puncture repair", "bicycle"), ("sourdough loaf recipe", "bread")]:
             hits = await engine.execute(search, query)
-            assert Path(hits[0].document).stem == name
+            assert Path(hits[0].name).stem == name

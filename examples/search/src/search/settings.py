@@ -1,7 +1,7 @@
 """The settings of the application, from environment variables."""
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from holon_actors import resource
 
@@ -10,6 +10,16 @@ from holon_actors import resource
 class Settings:
     database: str = "search.db"
     model: str = "Xenova/all-MiniLM-L6-v2"  # a name on Hugging Face, a directory, or "lexical"
+    user: str = "local"  # for the command line; a server never uses it
+    users: dict[str, str] = field(default_factory=dict, repr=False)  # by their tokens
+
+
+def users_by_token(text: str) -> dict[str, str]:
+    pairs = [each.strip().partition(":") for each in text.split(",") if each.strip()]
+    users = {token: user for user, _, token in pairs if user and token}
+    if len(users) < len(pairs):
+        raise ValueError('SEARCH_TOKENS: expected "USER:TOKEN,...", with different tokens')
+    return users
 
 
 @resource
@@ -17,4 +27,6 @@ def settings() -> Settings:
     return Settings(
         os.environ.get("SEARCH_DATABASE", Settings.database),
         os.environ.get("SEARCH_MODEL", Settings.model),
+        os.environ.get("SEARCH_USER", Settings.user),
+        users_by_token(os.environ.get("SEARCH_TOKENS", "")),
     )

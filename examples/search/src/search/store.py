@@ -1,8 +1,8 @@
-"""Keeps passages and their vectors in SQLite."""
+"""Keeps documents, their passages and their vectors in SQLite."""
 
 import sqlite3
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 
 import numpy as np
@@ -11,28 +11,44 @@ from holon_actors import flow, needs, resource
 from search.settings import Settings, settings
 
 SCHEMA = """
-pragma journal_mode = wal;
 create table if not exists model (id integer primary key, name text);
-create table if not exists passages (document text, text text, vector blob);
+create table if not exists documents (
+    id integer primary key autoincrement, owner text, name text, text text, passages integer,
+    unique (owner, name)
+);
+create table if not exists passages (
+    document integer references documents on delete cascade, text text, vector blob
+);
 create index if not exists by_document on passages (document);
 """
 
 
 @dataclass
-class Document:
+class Text:
+    owner: str
     name: str
+    text: str
     passages: list[str]
 
 
 @dataclass
+class Document:
+    id: int
+    name: str
+    passages: int
+
+
+@dataclass
 class Query:
+    owner: str
     text: str
     limit: int
 
 
 @dataclass
 class Hit:
-    document: str
+    document: int
+    name: str
     text: str
     score: float
 
@@ -41,6 +57,8 @@ class Hit:
 def database_file(settings: Settings = needs(settings)) -> str:
     """Create the tables. A file has one model, as the vectors of two cannot be compared."""
     with closing(sqlite3.connect(settings.database, timeout=30)) as db, db:
+        with suppress(sqlite3.OperationalError):  # another process is making the same change
+            db.execute("pragma journal_mode = wal")
         db.executescript(SCHEMA)
         db.execute("insert or ignore into model values (1, ?)", (settings.model,))
         (model,) = db.execute("select name from model").fetchone()
@@ -53,26 +71,34 @@ def database_file(settings: Settings = needs(settings)) -> str:
 def database(path: str = needs(database_file)) -> Iterator[sqlite3.Connection]:
     """One transaction per call."""
     with closing(sqlite3.connect(path, timeout=30)) as db, db:
+        db.execute("pragma foreign_keys = on")
         yield db
 
 
 @flow(isolation="thread", max_concurrency=1)  # SQLite has one writer at a time
-def save(
-    document: Document, vectors: list[bytes], *, db: sqlite3.Connection = needs(database)
-) -> int:
-    """Store a document in place of an earlier one of its name. Returns the number of passages."""
-    db.execute("delete from passages where document = ?", (document.name,))
-    rows = [(document.name, *each) for each in zip(document.passages, vectors, strict=True)]
+def save(text: Text, vectors: list[bytes], *, db: sqlite3.Connection = needs(database)) -> Document:
+    """Store a text in place of an earlier one of its owner and name, whose id it keeps."""
+    (document,) = db.execute(
+        "insert into documents values (null, ?, ?, ?, ?) on conflict do update"
+        " set text = excluded.text, passages = excluded.passages returning id",
+        (text.owner, text.name, text.text, len(vectors)),
+    ).fetchone()
+    db.execute("delete from passages where document = ?", (document,))
+    rows = [(document, *each) for each in zip(text.passages, vectors, strict=True)]
     db.executemany("insert into passages values (?, ?, ?)", rows)
-    return len(rows)
+    return Document(document, text.name, len(rows))
 
 
 @flow(isolation="thread")
 def nearest(query: Query, vector: bytes, *, db: sqlite3.Connection = needs(database)) -> list[Hit]:
-    """Return the passages that are most similar to the query."""
-    rows = db.execute("select document, text, vector from passages").fetchall()
+    """Return the passages of the query's owner that are most similar to it."""
+    rows = db.execute(
+        "select id, name, passages.text, vector from documents join passages on document = id"
+        " where owner = ?",
+        (query.owner,),
+    ).fetchall()
     wanted = np.frombuffer(vector, np.float32)
-    stored = np.frombuffer(b"".join(row[2] for row in rows), np.float32).reshape(-1, len(wanted))
+    stored = np.frombuffer(b"".join(row[3] for row in rows), np.float32).reshape(-1, len(wanted))
     scores = stored @ wanted
     best = np.argsort(-scores, kind="stable")[: query.limit]
-    return [Hit(rows[at][0], rows[at][1], round(float(scores[at]), 3)) for at in best]
+    return [Hit(rows[at][0], rows[at][1], rows[at][2], round(float(scores[at]), 3)) for at in best]

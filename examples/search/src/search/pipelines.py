@@ -1,0 +1,54 @@
+"""What the server and the command line share: `add` stores a text, and `find` answers a query."""
+
+import codecs
+import logging
+import re
+
+from holon_actors import flow, flows
+from search.embedding import embed
+from search.store import Query, Text, nearest, save
+
+PASSAGE_WORDS = 100
+
+
+def decode(name: str, data: bytes) -> str:
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    try:
+        text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeDecodeError:
+        logging.getLogger(__name__).warning("%r is not Unicode: read as Windows-1252", name)
+        text = data.decode("cp1252", errors="replace")
+    return re.sub(r"\r\n?", "\n", text)
+
+
+def split(owner: str, name: str, text: str) -> Text:
+    """Split a text into passages. A passage ends with a paragraph where possible."""
+    passages: list[list[str]] = []
+    for words in map(str.split, re.split(r"\n\s*\n", text)):
+        for start in range(0, len(words), PASSAGE_WORDS):
+            piece = words[start : start + PASSAGE_WORDS]
+            if passages and len(passages[-1]) + len(piece) <= PASSAGE_WORDS:
+                passages[-1] += piece
+            else:
+                passages.append(piece)
+    return Text(owner, name, text, [" ".join(words) for words in passages])
+
+
+def passages(text: Text) -> list[str]:
+    return text.passages
+
+
+def query_text(query: Query) -> str:
+    return query.text
+
+
+add = flow(
+    flows.parallel(text=flows.identity, vectors=passages | embed.map(concurrency=128))
+    | flows.merge(save),
+    name="add",
+)
+
+find = flow(
+    flows.parallel(query=flows.identity, vector=query_text | embed) | flows.merge(nearest),
+    name="find",
+)
