@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Union, get_args
+from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Union, get_args, get_origin
 
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.basic import TapBody, ValidateBody, identity
 from holon_actors.flows.combinators.branching import ParallelBody, RaceBody, SplitBody
 from holon_actors.flows.combinators.choice import WhenBody
-from holon_actors.flows.combinators.failure import FallbackBody, HandledBody, MaybeBody
+from holon_actors.flows.combinators.failure import FallbackBody, HandledBody, MaybeBody, ResultBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.combinators.piping import PipeBody
+from holon_actors.flows.results import Ok
 from holon_actors.flows.shape import outcome_of
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.results import ResultEncoder
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
 __all__ = ["result_encoder", "result_hint"]
+
+_LISTS = (list, set, frozenset, Sequence, Collection, Iterable)
 
 
 def result_encoder(flow: Flow[Any, Any]) -> ResultEncoder:
@@ -54,7 +57,8 @@ def _hint_of(flow: Flow[Any, Any], given: Any) -> Any:
                 given = _hint_of(stage, given)
             return given
         case MapBody():
-            return list[_hint_of(body.flow, Any)]  # type: ignore[misc]
+            item = get_args(given)[0] if get_origin(given) in _LISTS and get_args(given) else Any
+            return list[_hint_of(body.flow, item)]  # type: ignore[misc]
         case ParallelBody() | SplitBody():
             return _of_branches(body, given)
         case WhenBody() | RaceBody() | FallbackBody():
@@ -64,6 +68,9 @@ def _hint_of(flow: Flow[Any, Any], given: Any) -> Any:
             return _any_of([_hint_of(body.flow, given), _hint_of(body.handler, Any)])
         case MaybeBody():
             return _any_of([_hint_of(body.flow, given), None])
+        case ResultBody():
+            value = _hint_of(body.flow, given)
+            return Any if value is Any else _any_of([Ok[value], Any])  # type: ignore[valid-type]
     return Any if body.outcome is None else _hint_of(parts[body.outcome], given)
 
 

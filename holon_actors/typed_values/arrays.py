@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import cycle
 from typing import Any, get_args, get_origin
 
 from holon_actors.errors import ResultNotJson
@@ -17,32 +18,54 @@ def with_arrays(schema: Any, hint: Any) -> Any:
     """Return a pydantic core schema that also reads an array from a list, and a data frame from
     rows or columns. It is `schema` itself if there is none in it.
     """
-    read = reader_of(schema["cls"], hint) if schema["type"] == "is-instance" else None
+    dtypes = _dtypes_in(hint) if "numpy" in sys.modules else []
+    # The arrays are in the order of the hint. Some containers have their items more than once.
+    is_matched = len(set(dtypes)) <= 1 or len(dtypes) == _count_of_arrays(schema)
+    return _with_readers(schema, cycle(dtypes if is_matched else ()))
+
+
+def _with_readers(schema: Any, dtypes: Iterator[Any]) -> Any:
+    cls = schema["cls"] if schema["type"] == "is-instance" else None
+    read = reader_of(cls, next(dtypes, None) if _is_array(cls) else None)
     if read is None:
-        return with_parts(schema, partial(with_arrays, hint=hint))
+        return with_parts(schema, partial(_with_readers, dtypes=dtypes))
     function = {"type": "no-info", "function": read}
     return {"type": "function-before", "function": function, "schema": schema}
 
 
-def reader_of(cls: Any, hint: Any = None) -> Callable[[Any], Any] | None:
+def reader_of(cls: Any, dtype: Any = None) -> Callable[[Any], Any] | None:
     """Return what makes an instance of `cls` from JSON values, or None for other classes."""
+    if _is_array(cls):
+        return partial(_array, dtype)
     package = getattr(cls, "__module__", "").partition(".")[0]
-    if package == "numpy" and cls.__name__ == "ndarray":
-        return partial(_array, _dtype_in(hint))
     if package in ("pandas", "polars") and cls.__name__ in ("DataFrame", "Series"):
         return partial(_frame, cls)
     return None
 
 
-def _dtype_in(hint: Any) -> Any:
-    """Return the type of the elements in a hint such as `NDArray[np.float32]`, or None."""
-    numpy = sys.modules["numpy"]
+def _is_array(cls: Any) -> bool:
+    return cls is not None and cls is getattr(sys.modules.get("numpy"), "ndarray", None)
+
+
+def _count_of_arrays(schema: Any) -> int:
+    found = []
+
+    def visit(part: Any) -> Any:
+        found.append(_is_array(part.get("cls")))
+        return with_parts(part, visit)
+
+    visit(schema)
+    return sum(found)
+
+
+def _dtypes_in(hint: Any) -> list[Any]:
+    """Return the type of the elements, or None, for each hint such as `NDArray[np.float32]`."""
     arguments = get_args(hint)
-    if get_origin(hint) is numpy.dtype or getattr(hint, "__name__", "") == "NDArray":
-        is_concrete = arguments and arguments[0] in numpy.sctypeDict.values()
-        if is_concrete:
-            return arguments[0]
-    return next((found for each in arguments if (found := _dtype_in(each)) is not None), None)
+    if not _is_array(get_origin(hint) or hint) and getattr(hint, "__name__", "") != "NDArray":
+        return [found for each in arguments for found in _dtypes_in(each)]
+    last = arguments[-1] if arguments else None
+    dtype = next(iter(get_args(last)), last)  # it may be in `np.dtype[...]`
+    return [dtype if dtype in sys.modules["numpy"].sctypeDict.values() else None]
 
 
 def _array(dtype: Any, value: Any) -> Any:

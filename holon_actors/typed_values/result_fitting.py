@@ -10,13 +10,15 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
+from copy import copy
 from enum import Enum
-from itertools import repeat
 from typing import Any
 
+from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.json_records import ANY
+from holon_actors.typed_values.to_json import in_order
 
-__all__ = ["MISFIT", "ResultFitting"]
+__all__ = ["MISFIT", "ResultFitting", "is_required", "item_schemas"]
 
 Schema = Mapping[str, Any]
 
@@ -43,42 +45,37 @@ class ResultFitting:
 
     def __init__(self, schema: Schema) -> None:
         self._definitions = {each["ref"]: each for each in schema.get("definitions", ())}
-        self._root = schema["schema"] if self._definitions else schema
+        self.root = schema["schema"] if self._definitions else schema
         self._validators: dict[int, Callable[[Any], Any] | None] = {}
-
-    def direct_check(self, has_open_union: bool) -> Callable[[Any], bool]:
-        """Return a quick test of whether a value can go to the serializer as it is. The serializer
-        notices most other values, but takes an object of any class for a model.
-        """
-        if has_open_union:
-            return lambda _: False
-        schema = self._innermost(self._root)
-        if schema["type"] in ("model", "dataclass"):
-            cls = schema["cls"]
-            return lambda value: value is None or isinstance(value, cls)
-        items = (
-            self._innermost(schema.get("items_schema", ANY)) if schema["type"] == "list" else ANY
-        )
-        if items["type"] in ("model", "dataclass"):
-            both = items["cls"], type(None)
-            return lambda value: type(value) is list and all(map(isinstance, value, repeat(both)))
-        return lambda _: True
 
     def fit(self, value: Any) -> Any:
         """Return the value in the declared classes, or `MISFIT`."""
         try:
-            return self._fit(self._root, value)
+            return self._fit(self.root, value)
         except RecursionError:
             return MISFIT
 
-    def _innermost(self, schema: Schema) -> Schema:
+    def member_for(self, schema: Schema, value: Any) -> tuple[Schema, Any]:
+        """Return the member of a union that a value fits best, and the value in its classes or
+        `MISFIT`. Any other schema is its own only member.
+        """
+        if "choices" not in schema:
+            return schema, self._fit(schema, value)
+        choices = list(_choices_of(schema))
+        scores = [self._score(choice, value) for choice in choices]
+        best = max(scores)
+        member = choices[scores.index(best)]
+        return member, self._fit(member, value) if best[0] else MISFIT
+
+    def innermost(self, schema: Schema, *, until: str = "") -> Schema:
+        """Return the schema behind references, defaults and validators, or one of type `until`."""
         while True:
             kind = schema["type"]
             if kind == "definition-ref":
                 schema = self._definitions[schema["schema_ref"]]
             elif kind == "chain":
                 schema = schema["steps"][-1]
-            elif kind in _INNER:
+            elif kind in _INNER and kind != until:
                 schema = schema[_INNER[kind]]
             else:
                 return schema
@@ -88,17 +85,16 @@ class ResultFitting:
         return value if fitted is MISFIT else fitted
 
     def _fit(self, schema: Schema, value: Any) -> Any:
-        schema = self._innermost(schema)
+        if value is None and self.innermost(schema, until="nullable")["type"] == "nullable":
+            return None
+        schema = self.innermost(schema)
         kind = schema["type"]
         if kind in _RECORDS:
             return (
                 self._root_model(schema, value) if _is_root(schema) else self._record(schema, value)
             )
         if "choices" in schema:
-            choices = list(_choices_of(schema))
-            scores = [self._score(choice, value) for choice in choices]
-            best = max(scores)
-            return self._fit(choices[scores.index(best)], value) if best[0] else MISFIT
+            return self.member_for(schema, value)[1]
         if "values_schema" in schema:
             if not isinstance(value, Mapping):
                 return MISFIT
@@ -108,9 +104,13 @@ class ResultFitting:
         return value if "serialization" in schema or kind != "any" else MISFIT
 
     def _items(self, schema: Schema, value: Any) -> Any:
+        if type(value) is not list and (rows := labelled(value, "$")) is not None:
+            value = rows
         if not _has_items(value):
             return MISFIT
-        schemas = _item_schemas(schema, len(value))
+        if isinstance(value, set | frozenset):
+            value = in_order(value)
+        schemas = item_schemas(schema, len(value))
         items = [self._part(*each) for each in zip(schemas, value, strict=False)]
         with suppress(TypeError):  # models cannot be in a set, and the number of values may differ
             if schema["type"] == "named-tuple":
@@ -121,15 +121,15 @@ class ResultFitting:
     # --- records ---
 
     def _root_model(self, schema: Schema, value: Any) -> Any:
-        fitted = self._fit(schema["schema"], getattr(value, "root", value))
-        return fitted if fitted is MISFIT else schema["cls"].model_construct(fitted)
+        root = value.root if getattr(value, "__pydantic_root_model__", False) else value
+        return schema["cls"].model_construct(self._part(schema["schema"], root))
 
     def _record(self, schema: Schema, value: Any) -> Any:
-        fields = self._fields_of(schema)
+        fields = self.fields_of(schema)
         is_own = schema["type"] != "typed-dict" and isinstance(value, schema["cls"])
         found = _found(fields, value)
         is_unrelated = not found and (
-            not _has_keys(value) or any(map(_is_required, fields.values()))
+            not _has_keys(value) or any(map(is_required, fields.values()))
         )
         if is_unrelated and not is_own:
             return MISFIT
@@ -137,6 +137,10 @@ class ResultFitting:
         values = {name: convert(fields[name]["schema"], each) for name, each in found.items()}
         if schema["type"] == "dataclass":
             return _dataclass_of(schema["cls"], fields, values, value if is_own else None)
+        if is_own:
+            made = copy(value)
+            vars(made).update(values)
+            return made
         values |= _extras(schema, fields, value)
         if schema["type"] == "typed-dict":
             return {
@@ -145,12 +149,12 @@ class ResultFitting:
                 if not fields.get(name, {}).get("serialization_exclude")
             }
         made = schema["cls"].model_construct(**values)
-        if is_own:
-            object.__setattr__(made, "__pydantic_private__", value.__pydantic_private__)
+        vars(made).update({name: values[name] for name in found})  # a name may be another's alias
         return made
 
-    def _fields_of(self, record: Schema) -> Mapping[str, Schema]:
-        inner = record if record["type"] == "typed-dict" else self._innermost(record["schema"])
+    def fields_of(self, record: Schema) -> Mapping[str, Schema]:
+        """Return the fields of a model, dataclass or typed dict by their names."""
+        inner = record if record["type"] == "typed-dict" else self.innermost(record["schema"])
         fields = inner.get("fields", {})
         if isinstance(fields, list):
             return {field["name"]: field for field in fields if not field.get("init_only")}
@@ -160,7 +164,7 @@ class ResultFitting:
         """Return a value for a field, whose serializer may need a `datetime` or a `SecretStr` in
         place of a string.
         """
-        inner = self._innermost(schema)
+        inner = self.innermost(schema)
         if inner["type"] in _RECORDS:
             return self._part(schema, value)
         if id(schema) not in self._validators:
@@ -174,7 +178,7 @@ class ResultFitting:
 
     def _score(self, schema: Schema, value: Any) -> tuple[int, ...]:
         """Return how well a value fits a member of a union. It begins with 0 if not at all."""
-        schema = self._innermost(schema)
+        schema = self.innermost(schema)
         kind = schema["type"]
         if kind in _RECORDS:
             return self._record_score(schema, value)
@@ -182,8 +186,8 @@ class ResultFitting:
             return max(self._score(choice, value) for choice in _choices_of(schema))
         if "values_schema" in schema and isinstance(value, Mapping):
             return self._score_of_first([schema["values_schema"]], value.values())
-        if "items_schema" in schema and _has_items(value):
-            return self._score_of_first(_item_schemas(schema, 1), value)
+        if ("items_schema" in schema or kind == "named-tuple") and _has_items(value):
+            return self._score_of_first(item_schemas(schema, 1), value)
         return (3,) if kind == "any" else (0,)
 
     def _score_of_first(self, schemas: list[Schema], values: Collection[Any]) -> tuple[int, ...]:
@@ -195,11 +199,11 @@ class ResultFitting:
             return 4, len(schema["cls"].__mro__)
         if _is_root(schema):
             return self._score(schema["schema"], value)
-        fields = self._fields_of(schema)
+        fields = self.fields_of(schema)
         found = _found(fields, value)
-        tags = ((self._innermost(fields[name]["schema"]), each) for name, each in found.items())
+        tags = ((self.innermost(fields[name]["schema"]), each) for name, each in found.items())
         wrong = sum(tag["type"] == "literal" and each not in tag["expected"] for tag, each in tags)
-        missing = sum(_is_required(field) for name, field in fields.items() if name not in found)
+        missing = sum(is_required(field) for name, field in fields.items() if name not in found)
         is_related = bool(found) or (_has_keys(value) and not missing)
         return (2, -wrong, -missing, len(found)) if is_related else (0,)
 
@@ -219,7 +223,8 @@ def _has_items(value: Any) -> bool:
     )
 
 
-def _is_required(field: Schema) -> bool:
+def is_required(field: Schema) -> bool:
+    """Return whether a field has no default and may not be left out."""
     return bool(field.get("required", True)) and field["schema"]["type"] != "default"
 
 
@@ -229,7 +234,8 @@ def _choices_of(union: Schema) -> Iterator[Schema]:
         yield choice[0] if isinstance(choice, tuple) else choice
 
 
-def _item_schemas(schema: Schema, count: int) -> list[Schema]:
+def item_schemas(schema: Schema, count: int) -> list[Schema]:
+    """Return a schema for each of `count` items, and at least those of a tuple's fixed places."""
     items = schema.get("items_schema") or [field["schema"] for field in schema.get("fields", ())]
     if not isinstance(items, list):
         return [items] * count
@@ -243,10 +249,12 @@ def _item_schemas(schema: Schema, count: int) -> list[Schema]:
     ]
 
 
-def _keys_of(name: str, field: Schema) -> list[str]:
-    aliases = field.get("validation_alias"), field.get("serialization_alias")
-    choices = [path[0] for path in aliases[0] if len(path) == 1] if type(aliases[0]) is list else []
-    return [key for key in (name, *aliases, *choices) if type(key) is str]
+def _paths_of(name: str, field: Schema) -> list[list[Any]]:
+    """Return the places at which a value may have a field: its name, then its aliases."""
+    alias = field.get("validation_alias") or name
+    paths = [alias] if type(alias) is str or type(alias[0]) is not list else alias
+    places: Any = (name, *paths, field.get("serialization_alias") or name)
+    return [[place] if type(place) is str else place for place in places]
 
 
 def _found(fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
@@ -256,15 +264,29 @@ def _found(fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
     keys = set(value.keys()) if _has_keys(value) else None
     found = {}
     for name, field in fields.items():
-        for key in _keys_of(name, field):
-            if keys is None:
-                each = getattr(value, key, _ABSENT)
-            else:
-                each = value[key] if key in keys else _ABSENT
+        each = _entry(value, keys, name)
+        for key, *further in _paths_of(name, field) if each is _ABSENT else ():
+            each = _along(_entry(value, keys, key), further)
             if each is not _ABSENT:
-                found[name] = each
                 break
+        if each is not _ABSENT:
+            found[name] = each
     return found
+
+
+def _entry(value: Any, keys: Collection[Any] | None, key: str) -> Any:
+    if keys is None:
+        return getattr(value, key, _ABSENT)
+    return value[key] if key in keys else _ABSENT
+
+
+def _along(value: Any, path: list[Any]) -> Any:
+    for step in path:
+        try:
+            value = value[step] if hasattr(value, "__getitem__") else getattr(value, step)
+        except (LookupError, AttributeError, TypeError):
+            return _ABSENT
+    return value
 
 
 def _extras(record: Schema, fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
@@ -273,7 +295,7 @@ def _extras(record: Schema, fields: Mapping[str, Schema], value: Any) -> dict[st
     given = value if isinstance(value, Mapping) else getattr(value, "__pydantic_extra__", None)
     if extra != "allow" or not given:
         return {}
-    declared = {key for name, field in fields.items() for key in _keys_of(name, field)}
+    declared = {path[0] for name, field in fields.items() for path in _paths_of(name, field)}
     return {key: each for key, each in given.items() if key not in declared}
 
 

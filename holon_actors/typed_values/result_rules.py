@@ -36,50 +36,69 @@ _OWN_FORMS: dict[str, Any] = {
 
 class ResultRules:
     """`schema` is the rewritten schema. `untyped` returns the JSON form of a value by its own type.
-    With `keeps_bytes`, bytes in a model that are no UTF-8 are marked and not an error.
+    With `keeps_bytes`, bytes in a model that are no UTF-8 are marked and not an error, and
+    NaN and infinities stay as they are.
+
+    `write_part` writes unions with records and computed fields in place of pydantic, which would
+    write all fields of a value that does not fit exactly. It gets a schema, its config and a value.
     """
 
     def __init__(
-        self, declared: Any, untyped: Callable[[Any], Any], *, keeps_bytes: bool = False
+        self,
+        declared: Any,
+        untyped: Callable[[Any], Any],
+        *,
+        keeps_bytes: bool = False,
+        write_part: Callable[[Schema, Any, Any], Any] | None = None,
     ) -> None:
+        self._write_part = write_part
         self._untyped = untyped
         self._keeps_bytes = keeps_bytes
         self.needs_pydantic = False  # else the untyped form is the same, and no slower
         self.has_bytes = False  # there may be marked text in the output
-        self.has_open_union = False  # pydantic may pick the member that takes any value
+        self.needs_fitting = False  # pydantic would not notice a value that is to be fitted
         self._given = {each["ref"]: each for each in declared.get("definitions", ())}
         self._made: dict[str, Schema] = {}
-        self._bytes_mode = "utf8"
+        self._config: Any = None  # of the model around the schema that is being rewritten
         root = self._rewritten(declared["schema"] if self._given else declared, in_model=False)
         definitions = list(self._made.values())
         with_definitions = {"type": "definitions", "schema": root, "definitions": definitions}
         self.schema: Schema = with_definitions if definitions else root
 
-    def serializer(self) -> Any:
-        """Return pydantic's `SchemaSerializer`."""
+    def serializer(self, part: Any = None, config: Any = None) -> Any:
+        """Return pydantic's `SchemaSerializer` for the whole schema, or for a part of it."""
         from pydantic_core import SchemaSerializer  # noqa: PLC0415  # imported for the first hint
 
+        schema: Any = self.schema
+        if part is not None:
+            schema = schema | {"schema": part} if self._made else part
+        if self._keeps_bytes:
+            config = {**(config or {}), "ser_json_inf_nan": "constants"}
         try:
             # Without this, a class is serialized by the schema that it was defined with.
-            return SchemaSerializer(self.schema, _use_prebuilt=False)
+            return SchemaSerializer(schema, config, _use_prebuilt=False)
         except TypeError:  # older versions
-            return SchemaSerializer(self.schema)
+            return SchemaSerializer(schema, config)
 
     def _rewritten(self, schema: Schema, in_model: bool) -> Schema:
+        if _is_sequence(schema):  # its serializer leaves sequences of some classes as they are
+            schema = schema["json_schema"] | ({"ref": schema["ref"]} if "ref" in schema else {})
         kind = schema["type"]
         if kind == "definition-ref":
-            made = schema | {"schema_ref": self._defined(schema["schema_ref"], in_model)}
+            made: Schema = schema | {"schema_ref": self._defined(schema["schema_ref"], in_model)}
         else:
             in_model = in_model or kind == "model"
-            before = self._bytes_mode
+            before = self._config
             if kind == "model":
-                self._bytes_mode = schema.get("config", {}).get("ser_json_bytes", "utf8")
+                self._config = schema.get("config")
             made = dict(with_parts(_simplified(schema), partial(self._part, in_model)))
-            self._bytes_mode = before
+            self._config = before
             if "ref" in made and not in_model:
                 made["ref"] = _OUTSIDE + made["ref"]
         is_floats = kind == "list" and schema.get("items_schema", ANY)["type"] == "float"
         self.needs_pydantic |= kind in _RECORDS or is_floats or "serialization" in schema
+        if kind == "typed-dict-field" and "validation_alias" in schema:
+            self.needs_fitting = True  # pydantic would drop a value that is under the alias
         if made["type"] == "union":
             self._order_choices(made)
         if "serialization" in schema:
@@ -88,7 +107,27 @@ class ResultRules:
             made["serialization"] = {"type": "function-plain", "function": function}
             if kind == "bytes" and not in_model:
                 made["metadata"] = {**made.get("metadata", {}), BASE64: True}
+        if kind == "computed-field" and _has_rules(schema["return_schema"]):
+            made["return_schema"] = self._written_apart(made["return_schema"], ANY)
+        elif "choices" in schema and _has_rules(schema["choices"]):
+            made = self._union_written_apart(made)
         return made
+
+    def _written_apart(self, schema: Schema, shown: Any) -> Schema:
+        """Return `shown` with a serializer that calls `write_part` for `schema`, if it is given."""
+        if self._write_part is None:
+            return schema
+        function = partial(self._write_part, schema, self._config)
+        return {**shown, "serialization": {"type": "function-plain", "function": function}}
+
+    def _union_written_apart(self, union: Schema) -> Schema:
+        serializer = union.get("serialization")
+        if serializer is None:
+            return self._written_apart(union, union)
+        if serializer["type"] != "function-wrap" or "schema" in serializer:
+            return union
+        bare = {key: each for key, each in union.items() if key not in ("serialization", "ref")}
+        return union | {"serialization": serializer | {"schema": self._written_apart(bare, bare)}}
 
     def _part(self, in_model: bool, schema: Schema) -> Schema:
         return self._rewritten(schema, in_model)
@@ -104,7 +143,7 @@ class ResultRules:
         return name
 
     def _of_serializer(self, serializer: Schema, in_model: bool) -> Schema:
-        """Rewrite the schemas in a serializer, such as that of the items of a `Sequence`."""
+        """Rewrite the schemas in a serializer, such as that of the items of a `deque`."""
         parts = {
             key: self._rewritten(serializer[key], in_model or key == "return_schema")
             for key in ("schema", "return_schema")
@@ -116,7 +155,8 @@ class ResultRules:
         """Return what writes a value in place of pydantic, or None."""
         kind = schema["type"]
         if in_model:
-            if kind != "bytes" or not self._keeps_bytes or self._bytes_mode != "utf8":
+            is_utf8 = (self._config or {}).get("ser_json_bytes", "utf8") == "utf8"
+            if kind != "bytes" or not self._keeps_bytes or not is_utf8:
                 return None
             self.has_bytes = True
             return partial(_checked, _OWN_FORMS["bytes"], _text_or_marked)
@@ -135,7 +175,7 @@ class ResultRules:
 
         def size(choice: Any) -> int:
             schema = choice[0] if isinstance(choice, tuple) else choice
-            self.has_open_union |= schema["type"] in _OPEN
+            self.needs_fitting |= schema["type"] in _OPEN  # pydantic may pick that member
             record = self._record_in(schema)
             while "fields" not in record and "schema" in record:
                 record = record["schema"]
@@ -160,6 +200,13 @@ def is_users(serializer: Schema) -> bool:
     function = serializer.get("function")
     module = getattr(getattr(function, "func", function), "__module__", None) or ""
     return function is not None and not module.startswith(("pydantic.", "holon_actors."))
+
+
+def _is_sequence(schema: Schema) -> bool:
+    serializer = schema.get("serialization")
+    if schema["type"] != "json-or-python" or serializer is None or is_users(serializer):
+        return False
+    return bool(schema["json_schema"]["type"] == "list")
 
 
 def _simplified(schema: Schema) -> Schema:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from pydantic import ByteSize
 from pydantic.errors import PydanticUserError
 from pydantic.json_schema import GenerateJsonSchema
 
@@ -49,7 +50,8 @@ class NumberedSchema(ResultSchema):
     def generate_inner(self, schema: Any) -> dict[str, Any]:
         """Follow the return annotation of a serializer, unless that says less than the fields."""
         serializer = schema.get("serialization", {})
-        returned = serializer.get("return_schema") if is_users(serializer) else None
+        is_followed = is_users(serializer) and not _is_byte_size(schema)
+        returned = serializer.get("return_schema") if is_followed else None
         is_record = schema["type"] in ("model", "dataclass", "typed-dict", "definition-ref")
         if returned is None or returned["type"] in (("any", "dict") if is_record else ("any",)):
             return super().generate_inner(schema)
@@ -83,13 +85,21 @@ class NumberedSchema(ResultSchema):
             if read_as is not None:
                 sent_as, each = field.get("serialization_alias") or name, given[read_as]
                 if field.get("serialization_exclude") or field.get("init_only"):
-                    sent_as, each = read_as, {RESERVED: True}
+                    # Another field may be sent under its name.
+                    sent_as, each = f"{read_as} (reserved)", {RESERVED: True}
                 properties[sent_as] = each if sent_as == read_as else each | {READ_AS: read_as}
         for field in record.get("computed_fields", ()):
             name = field["property_name"]
             computed = self._computed(field) | {COMPUTED: True, READ_AS: name}
             properties[field.get("alias") or name] = computed
         return made | {"properties": properties, "required": []}
+
+
+def _is_byte_size(schema: Mapping[str, Any]) -> bool:
+    """Return whether a schema is that of `ByteSize`, whose own serializer is the built-in `int`."""
+    validator = schema["function"].get("function") if "function" in schema else None
+    is_own = schema["serialization"]["function"] is int
+    return is_own and getattr(validator, "__self__", None) is ByteSize
 
 
 def _input_names(name: str, field: Mapping[str, Any]) -> list[Any]:

@@ -2,22 +2,25 @@
 
 The declared type decides which fields leave, and under which names. pydantic-core does the work,
 with a serializer that is made once for a type (`result_rules.py`). If a result is not made of the
-declared classes, as a dict in place of a model, `result_fitting.py` first makes it so. What has no
-declared type, or does not fit it at all, is written by its own type, as in `to_json.py`.
+declared classes (`result_checks.py`), as a dict in place of a model, `result_fitting.py` first
+makes it so. What has no declared type, or does not fit it at all, is written by its own type, as in
+`to_json.py`.
 """
 
 from __future__ import annotations
 
 import json
-from collections import deque
-from collections.abc import Mapping
+from collections import defaultdict, deque
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from functools import cached_property, lru_cache
-from typing import Any, Optional
+from types import UnionType
+from typing import Any, Optional, Union, get_args, get_origin
 
 from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.result_checks import direct_check
 from holon_actors.typed_values.result_fitting import MISFIT, ResultFitting
 from holon_actors.typed_values.result_rules import ResultRules
 from holon_actors.typed_values.served_values import (
@@ -32,7 +35,7 @@ from holon_actors.typed_values.to_json import in_order, plain
 __all__ = ["ResultEncoder"]
 
 _SCALARS = frozenset({str, int, float, bool, type(None)})
-_OPTIONS: dict[str, Any] = {"by_alias": True, "warnings": "error"}
+_REPLACED: dict[Any, Any] = {Collection: Iterable, defaultdict: dict}
 
 
 class ResultEncoder:
@@ -41,13 +44,13 @@ class ResultEncoder:
     """
 
     def __init__(self, hint: Any) -> None:
-        self._schema = None if hint is Any else core_schema_of(hint)
+        self._schema = None if hint is Any else core_schema_of(_with_known_containers(hint))
         rules = None if self._schema is None else ResultRules(self._schema, _untyped_text)
         self._rules = rules if rules is not None and rules.needs_pydantic else None
         if self._rules is not None:
             self._to_json = self._rules.serializer().to_json
-            self._fitting = ResultFitting(self._rules.schema)
-            self._is_direct = self._fitting.direct_check(self._rules.has_open_union)
+            fitting = ResultFitting(self._rules.schema)
+            self._is_direct = _never if self._rules.needs_fitting else direct_check(fitting)
 
     @property
     def sent_schema(self) -> Any:
@@ -59,13 +62,12 @@ class ResultEncoder:
         rules = self._rules
         if rules is None:
             return _untyped_json(value)
-        if self._is_direct(value):
-            try:
+        try:
+            if self._is_direct(value):
                 text: bytes = self._to_json(value, by_alias=True, warnings="error")
-            except Exception:  # noqa: BLE001, S110  # `values` fits it, or raises the cause
-                pass
-            else:
                 return with_escapes(text) if rules.has_bytes else text
+        except Exception:  # noqa: BLE001, S110  # `values` fits it, or raises the cause
+            pass
         return _untyped_json(self.values(value))
 
     def values(self, value: Any) -> Any:
@@ -73,23 +75,56 @@ class ResultEncoder:
         if self._rules is None:
             return _untyped(value)
         serializer, has_bytes = self._for_values
-        if self._is_direct(value):
-            try:
-                found = serializer.to_python(value, mode="json", **_OPTIONS)
-            except Exception:  # noqa: BLE001, S110  # as above
-                pass
-            else:
+        try:
+            if self._is_direct(value):
+                found = serializer.to_python(value, mode="json", by_alias=True, warnings="error")
                 return without_marked(found) if has_bytes else found
-        fitted = self._fitting.fit(value)
-        if fitted is MISFIT:
-            return _untyped(value)
-        options = _OPTIONS | {"warnings": False, "fallback": _untyped_text}
-        return without_marked(serializer.to_python(fitted, mode="json", **options))
+        except Exception:  # noqa: BLE001, S110  # as above
+            pass
+        return self._fitted.values(value)
 
     @cached_property
     def _for_values(self) -> tuple[Any, bool]:
         rules = ResultRules(self._schema, _untyped_text, keeps_bytes=True)
         return rules.serializer(), rules.has_bytes
+
+    @cached_property
+    def _fitted(self) -> _FittingEncoder:
+        return _FittingEncoder(self._schema)
+
+
+class _FittingEncoder:
+    """Encodes the results that are not made of the declared classes."""
+
+    def __init__(self, schema: Any) -> None:
+        self._rules = ResultRules(schema, _untyped_text, keeps_bytes=True, write_part=self._part)
+        self._fitting = ResultFitting(self._rules.schema)
+        self._whole = self._rules.serializer()
+        self._of_parts: dict[int, Any] = {}
+
+    def values(self, value: Any) -> Any:
+        fitted = self._fitting.fit(value)
+        if fitted is MISFIT:
+            return _untyped(value)
+        return without_marked(_leniently(self._whole, fitted))
+
+    def _part(self, schema: Any, config: Any, value: Any) -> Any:
+        member, fitted = self._fitting.member_for(schema, value)
+        if fitted is MISFIT:  # a union may have a member without fields for it
+            member, fitted = schema, value
+        if id(member) not in self._of_parts:
+            self._of_parts[id(member)] = self._rules.serializer(member, config)
+        return _leniently(self._of_parts[id(member)], fitted)
+
+
+def _leniently(serializer: Any, value: Any) -> Any:
+    return serializer.to_python(
+        value, mode="json", by_alias=True, warnings=False, fallback=_untyped_text
+    )
+
+
+def _never(_: Any) -> bool:
+    return False
 
 
 def core_schema_of(hint: Any) -> Any:
@@ -97,12 +132,25 @@ def core_schema_of(hint: Any) -> Any:
     adapter = adapter_of(hint, any_class=True)
     if adapter is not None:
         return adapter.core_schema
-    # A dataclass takes the permission for classes of any kind only from a type around it.
-    adapter = adapter_of(Optional[hint], any_class=True) if is_dataclass(hint) else None  # noqa: UP045
+    # A dataclass or typed dict takes the permission for any class only from a type around it.
+    is_record = is_dataclass(hint) or hasattr(hint, "__required_keys__")
+    adapter = adapter_of(Optional[hint], any_class=True) if is_record else None  # noqa: UP045
     schema: Any = None if adapter is None else adapter.core_schema
     if schema is not None and schema["type"] == "definitions":
         return schema | {"schema": schema["schema"]["schema"]}
     return schema and schema["schema"]
+
+
+def _with_known_containers(hint: Any) -> Any:
+    """Return a hint without the containers in which pydantic would not look at the items."""
+    origin, given = get_origin(hint), get_args(hint)
+    if not given or origin not in (*_REPLACED, list, tuple, dict, Sequence, Union, UnionType):
+        return hint
+    arguments = tuple(map(_with_known_containers, given))
+    if arguments == given and origin not in _REPLACED:
+        return hint
+    container: Any = Union if origin is UnionType else _REPLACED.get(origin, origin)
+    return container[arguments]
 
 
 @lru_cache(maxsize=512)
@@ -152,7 +200,7 @@ def _simpler(value: Any) -> Any:
     """Return a value that JSON lacks as a list, a dict, bytes or a scalar. Its parts may remain."""
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
-    cls = type(value)
+    cls: Any = type(value)
     if hasattr(cls, "__pydantic_serializer__") and _encoder_of(cls)._rules is not None:
         return _encoder_of(cls).values(value)
     if is_dataclass(cls):

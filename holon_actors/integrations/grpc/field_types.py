@@ -49,7 +49,7 @@ def _field_names(schemas: Mapping[str, Any]) -> list[str] | None:
     read_as = [schema.get(READ_AS, name) for name, schema in schemas.items()]
     if not names_fit(read_as):
         return None
-    if names_fit(schemas):
+    if names_fit([name for name, schema in schemas.items() if RESERVED not in schema]):
         return list(schemas)
     return read_as
 
