@@ -196,6 +196,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
     from holon_actors.integrations.http import HttpClient as HttpClient, HttpServer as HttpServer
     from holon_actors.integrations.kafka import KafkaRunner as KafkaRunner
     from holon_actors.integrations.redis import RedisStreamConsumer as RedisStreamConsumer
+    from holon_actors.serving import Credentials as Credentials
     from holon_actors.mesh import MeshNode as MeshNode, Router as Router
     from holon_actors.runtime import (
         CpuTimeExceeded as CpuTimeExceeded,

@@ -14,6 +14,7 @@ from holon_transports import codec
 
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.flows import FlowInputError
+from holon_actors.runtime import ExecutionTimeout
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, StoreUnavailable
@@ -83,6 +84,8 @@ class StoredAnswers:
         self, key: str, call: Call, served: ServedFlow, run: Callable[[], Awaitable[Answer]]
     ) -> Answer:
         """Run the call, unless its key is known."""
+        if call.timeout is not None and call.timeout <= 0:  # no store could answer in time
+            return Answer(Code.TIMED_OUT, error=ExecutionTimeout(served.name, 0.0, "queued"))
         try:
             fingerprint, sorted_print = self._fingerprints(call, served)
         except Exception as error:  # noqa: BLE001  # whatever an encoding raises

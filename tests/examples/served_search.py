@@ -28,7 +28,6 @@ def served(directory: Path, *options: str, authenticate: bool = True) -> Iterato
         "SEARCH_DATABASE": str(directory / "search.db"),
         "SEARCH_MODEL": "lexical",
         "SEARCH_TOKENS": f"ada:{ADA},bob:{BOB}",
-        "SEARCH_USER": "ada",
     }
     command = [*SERVE, "--json", "--http=0", *options]
     command += [f"--authenticate={API}:authenticate"] if authenticate else []

@@ -34,8 +34,8 @@ def best_page_for(query, directory, **variables):
     for page in PAGES:
         shutil.copy(ROOT / "docs" / f"{page}.md", directory)
     variables["SEARCH_DATABASE"] = str(directory / "search.db")
-    holon = ("holon_actors", "run")
-    ingest, search = "src/search/local.py:ingest", "src/search/local.py:search"
+    holon = ("holon_actors", "run", "--caller", "ada")
+    ingest, search = "src/search/ingest.py", "src/search/api.py:search"
     found = python(*holon, ingest, "--input", f"directory={directory}", **variables)
     assert json.loads(found)["documents"] == len(PAGES)
     hits = python(*holon, search, "--input", f"text={query}", **variables)

@@ -19,6 +19,7 @@ COUNTS_AS = {
     # What the caller did wrong.
     Code.INVALID_INPUT: Outcome.IGNORED,
     Code.NOT_FOUND: Outcome.IGNORED,
+    Code.REJECTED: Outcome.IGNORED,
     Code.KEY_IN_USE: Outcome.IGNORED,
     Code.KEY_REUSED: Outcome.IGNORED,
 }

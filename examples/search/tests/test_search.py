@@ -3,14 +3,22 @@ from pathlib import Path
 
 import pytest
 from search import api
+from search.api import search
 from search.embedding import embedder, lexical
-from search.local import ingest, search
+from search.ingest import ingest
 from search.pipelines import split
 from search.settings import Settings, settings, users_by_token
 
-from holon_actors import Engine, FlowInputError, NotFound, ResourceError, Unauthenticated, as_caller
+from holon_actors import (
+    Credentials,
+    Engine,
+    FlowInputError,
+    NotFound,
+    ResourceError,
+    Unauthenticated,
+    as_caller,
+)
 from holon_actors.integrations.http import UploadFile
-from holon_actors.serving import Credentials
 
 TEXTS = {
     "bread.txt": "Knead the dough, let it rise overnight, and bake it in a hot oven.",
@@ -23,6 +31,12 @@ TEXTS = {
 def database(tmp_path):
     with settings.override(Settings(str(tmp_path / "search.db"))) as used:
         yield used.database
+
+
+@pytest.fixture(autouse=True)
+def _as_ada():
+    with as_caller("ada"):
+        yield
 
 
 @pytest.fixture
@@ -53,10 +67,10 @@ async def test_files_are_found_by_their_words(encoding, tmp_path, without_model)
 
 async def test_a_document_replaces_an_earlier_one_of_its_name(without_model):
     with as_caller("ada"):
-        assert await api.search("anything") == []
+        assert await search("anything") == []
         first = await api.upload(UploadFile(b"first draft", filename="notes"))
         assert await api.upload(UploadFile(b"second draft"), name="notes") == first
-        assert [hit.text for hit in await api.search("draft")] == ["second draft"]
+        assert [hit.text for hit in await search("draft")] == ["second draft"]
         assert api.download(first.id).read() == b"second draft"
 
 
@@ -64,20 +78,14 @@ async def test_only_its_owner_can_find_read_and_delete_a_document(without_model)
     with as_caller("ada"):
         stored = await api.upload(UploadFile(b"a draft", filename="notes"))
     with as_caller("bob"):
-        assert await api.search("draft") == []
+        assert await search("draft") == []
         for each in (api.document, api.download, api.delete):
             with pytest.raises(NotFound):
                 each(stored.id)
     with as_caller("ada"):
         assert api.document(stored.id) == stored
         api.delete(stored.id)
-        assert await api.search("draft") == []
-
-
-async def test_the_api_never_acts_as_the_user_of_the_command_line(tmp_path, without_model):
-    await ingest(write_texts(tmp_path))
-    with pytest.raises(Unauthenticated):
-        await api.search("dough")
+        assert await search("draft") == []
 
 
 def test_a_token_names_its_user():

@@ -37,7 +37,7 @@ from holon_actors.cli.output.writing import (
     terminal_width,
 )
 from holon_actors.cli.servers.served_flows import flow_to_call
-from holon_actors.flows import Flow
+from holon_actors.flows import Flow, as_caller
 from holon_actors.runtime import Span
 from holon_actors.typed_values.to_json import dump_json
 
@@ -64,6 +64,7 @@ _OF_THIS_PROCESS = frozenset(
     "else as JSON.",
 )
 @click.option("--output", metavar="FILE", help="Write the result to FILE instead of stdout.")
+@click.option("--caller", metavar="NAME", help="Identity that current_call().caller returns.")
 @plan_options
 @click.option("--trace", is_flag=True, help="Print the time spent in each node to stderr.")
 @run_files_options
@@ -78,6 +79,7 @@ def command(
     input_format: Format | None,
     form: OutputFormat,
     output: str | None,
+    caller: str | None,
     trace: bool,
     report: str | None,
     trace_file: str | None,
@@ -103,6 +105,8 @@ def command(
         flow = load_one(target)
     value = input_of(flow, sources, max_input, input_format, as_json=as_json)
     plan = RunOptions(trace=trace or report is not None, timeout_s=timeout, **limits)
+    if caller is not None:
+        click.get_current_context().with_resource(as_caller(caller))
     if cluster is None:
         running = _run(flow, value, plan, files)
     else:

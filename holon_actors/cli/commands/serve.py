@@ -59,15 +59,11 @@ __all__ = ["command"]
     help="Restart the server when a Python file in or below FILE's directory changes.",
     default=False,
 )
-@click.option(
-    "--uvloop/--no-uvloop",
-    help="Use uvloop if it is installed, which is the default.",
-    default=True,
-)
+@click.option("--no-uvloop", is_flag=True, help="Do not use uvloop, even if it is installed.")
 @node_options
 @serving_options
 def command(
-    target: str, processes: int | None, proto: bool, reload: bool, uvloop: bool, **options: Any
+    target: str, processes: int | None, proto: bool, reload: bool, no_uvloop: bool, **options: Any
 ) -> None:
     """Serve the flows of a file over HTTP, gRPC or the mesh.
 
@@ -96,11 +92,11 @@ def command(
 
         serve_again(target)
     elif protocols.http is None and protocols.grpc is None:
-        serve_node(target, port_option="--mesh", uvloop=uvloop, **options)
+        serve_node(target, port_option="--mesh", uvloop=not no_uvloop, **options)
     elif processes is not None and process is None:
         _supervise(processes, service_name(target, options["name"]), protocols, options)
     else:
-        _serve(target, protocols, process, options, has_mesh=bool(mesh), uvloop=uvloop)
+        _serve(target, protocols, process, options, has_mesh=bool(mesh), uvloop=not no_uvloop)
 
 
 def _serve(

@@ -7,9 +7,8 @@ from typing import Annotated
 
 from pydantic import Field
 
-from holon_actors import NotFound, Rejected, Unauthenticated, current_call, flow, needs
+from holon_actors import Credentials, NotFound, Rejected, Unauthenticated, current_call, flow, needs
 from holon_actors.integrations.http import FileResponse, Route, UploadFile
-from holon_actors.serving import Credentials
 from search.pipelines import add, decode, find, split
 from search.settings import Settings, settings
 from search.store import Document, Query, Text, database

@@ -10,7 +10,6 @@ from holon_actors import resource
 class Settings:
     database: str = "search.db"
     model: str = "Xenova/all-MiniLM-L6-v2"  # a name on Hugging Face, a directory, or "lexical"
-    user: str = "local"  # for the command line; a server never uses it
     users: dict[str, str] = field(default_factory=dict, repr=False)  # by their tokens
 
 
@@ -27,6 +26,5 @@ def settings() -> Settings:
     return Settings(
         os.environ.get("SEARCH_DATABASE", Settings.database),
         os.environ.get("SEARCH_MODEL", Settings.model),
-        os.environ.get("SEARCH_USER", Settings.user),
         users_by_token(os.environ.get("SEARCH_TOKENS", "")),
     )
