@@ -36,6 +36,7 @@ REQUIREMENTS = {
     "psutil": "psutil",
     "pydantic": "pydantic",
     "pykka": "pykka",
+    "python-multipart": "python_multipart",
     "pyzmq": "zmq",
     "rich": "rich",
 }
@@ -44,7 +45,7 @@ REQUIREMENTS = {
 EXTRAS = {
     "raft": {"caio": "caio", "xxhash": "xxhash", "zstandard": "zstandard"},
     "mesh": {"zeroconf": "zeroconf", "dnspython": "dns.resolver"},
-    "http": {"aiohttp": "aiohttp"},
+    "http": {"aiohttp": "aiohttp", "swagger-ui-py": "swagger_ui"},
     "grpc": {
         "grpcio": "grpc",
         "grpcio-health-checking": "grpc_health.v1.health",

@@ -19,7 +19,7 @@ from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.core_schemas import NO_SCHEMAS
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
-from holon_actors.typed_values.json_records import ANY, RECORDS
+from holon_actors.typed_values.json_records import ANY, RECORDS, record_of
 from holon_actors.typed_values.json_values import without_marks
 
 if TYPE_CHECKING:
@@ -63,9 +63,14 @@ class InputTypes:
             self._schema = _schema_of_parameters(body.parameters, hints_of(body.function))
         else:
             self._schema = _schema_of_input(flow)
-        kinds = set(_kinds_in(self._schema))
+        kinds = {each["type"] for each in _schemas_in(self._schema)}
         self.exact = not kinds.isdisjoint(_EXACT)
         self._matters = self.exact or not kinds.isdisjoint(RECORDS)
+
+    def field_names(self) -> set[str]:
+        """Return the keys that any class or function in the input declares."""
+        records = (each for each in _schemas_in(self._schema) if each["type"] in RECORDS)
+        return {key for each in records for key in record_of(each, {}).fields}
 
     def fit(self, value: Any) -> FittedInput:
         """Return a JSON value as input of the flow, with the keys that no field takes. Those
@@ -84,18 +89,18 @@ class InputTypes:
         return FittedInput(found, tuple(key for key in keys if key.meant or not key.kept))
 
 
-def _kinds_in(schema: Any) -> Iterator[str]:
-    """Yield the types of all schemas within a core schema."""
+def _schemas_in(schema: Any) -> Iterator[Mapping[str, Any]]:
+    """Yield all schemas within a core schema."""
     if isinstance(schema, Mapping):
         kind = schema.get("type")
         if type(kind) is str:
-            yield kind
+            yield schema
         for key, part in schema.items():
             if type(kind) is not str or key not in NO_SCHEMAS:
-                yield from _kinds_in(part)
+                yield from _schemas_in(part)
     elif isinstance(schema, list | tuple):
         for part in schema:
-            yield from _kinds_in(part)
+            yield from _schemas_in(part)
 
 
 def _unknown_key(path: Path, key: str, free: tuple[str, ...], kept: bool) -> UnknownKey:

@@ -60,7 +60,7 @@ class CallInfo:
         whose callers have different identities.
         """
         if self._caller is None:
-            raise Unauthenticated("the call has no authenticated caller")
+            raise Unauthenticated("the call has no authenticated caller, or is a batch of several")
         return self._caller
 
     @property

@@ -16,6 +16,8 @@ from holon_actors.util.wire_names import wire_named
 
 __all__ = ["IdempotencyStore", "MemoryStore", "Record"]
 
+_LARGE_BYTES = 10_000  # of an answer
+
 
 @wire_named("holon_actors.serving.idempotency.Record")
 @dataclass(frozen=True, slots=True)
@@ -59,7 +61,9 @@ class MemoryStore:
     """An idempotency store in the memory of one process. Its records are lost when the process
     exits.
 
-    It holds at most `max_size` records and `max_bytes` of responses, and evicts the oldest first.
+    It holds at most `max_size` records and evicts the oldest first. Above `max_bytes` it drops
+    responses, large ones first, and keeps their records: such a call is not run again, and its
+    outcome is unknown.
     """
 
     def __init__(
@@ -74,6 +78,8 @@ class MemoryStore:
         self._max_bytes = max_bytes
         self._bytes = 0  # Invariant: the length of all answers in `_records`
         self._records: OrderedDict[str, tuple[Record, float]] = OrderedDict()  # with their ends
+        # The keys with an answer, oldest first: those with a large one, and the others.
+        self._answered: tuple[OrderedDict[str, None], ...] = OrderedDict(), OrderedDict()
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """See `IdempotencyStore`."""
@@ -81,9 +87,9 @@ class MemoryStore:
         found = self._records.get(key)
         if found is not None:
             record, ends_at = found
+            over = record.state != "running" and now >= ends_at
             if record.state == "running" and now >= ends_at:
                 record = replace(record, state="lost")
-            over = record.state == "done" and now >= ends_at
             taken_over = record.state == "lost" and again and record.fingerprint == fingerprint
             if not over and not taken_over:
                 return record
@@ -109,15 +115,25 @@ class MemoryStore:
         self._drop(key)
         self._records[key] = (record, ends_at)
         self._bytes += len(record.answer)
-        while len(self._records) > self._max_size or self._bytes > self._max_bytes:
-            oldest = self._oldest()
-            if oldest == key:
-                break  # a large answer is kept at least until the next one comes
+        while len(self._records) > self._max_size and (oldest := self._oldest()) != key:
             self._drop(oldest)
+        # Its own answer is kept at least until the next one comes.
+        while self._bytes > self._max_bytes and any(self._answered):
+            self._drop_answer(next(iter(self._answered[0] or self._answered[1])))
+        if record.answer:
+            self._answered[len(record.answer) < _LARGE_BYTES][key] = None
 
     def _drop(self, key: str) -> None:
-        record, _ = self._records.pop(key, (_NOTHING, 0.0))
-        self._bytes -= len(record.answer)
+        if key in self._records:
+            self._drop_answer(key)
+            del self._records[key]
+
+    def _drop_answer(self, key: str) -> None:
+        record, ends_at = self._records[key]
+        if record.answer:
+            self._bytes -= len(record.answer)
+            self._answered[len(record.answer) < _LARGE_BYTES].pop(key, None)
+            self._records[key] = Record(record.fingerprint, "lost"), ends_at
 
     def _oldest(self) -> str:
         """Return the next key to drop. A running call keeps its record, unless all are running."""
@@ -128,6 +144,3 @@ class MemoryStore:
             if record.state != "running" or now >= ends_at
         )
         return next(over, next(iter(self._records)))
-
-
-_NOTHING = Record("", "lost")

@@ -8,6 +8,7 @@ counted. `FlowServer.answer` raises nothing but a cancellation.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable
 from contextvars import Context as VariableContext
 from functools import partial
@@ -59,6 +60,8 @@ _EACH_MAX = 1_000  # flows may be registered and removed without end
 WINDOW_S = 10.0
 SHARE_MAX = 0.2  # of the calls in this time
 DROPS_MIN = 10  # may be dropped in this time, however few calls come
+
+_log = logging.getLogger("holon_actors")
 
 
 class FlowServer:
@@ -247,14 +250,8 @@ class FlowServer:
                     execution = self._submitted(call, served, put, timeout_s)
             else:
                 execution = self._submitted(call, served, put, timeout_s)
-        except (FlowInputError, WrongIsolation) as error:
-            return Answer(Code.INVALID_INPUT, error=error)
-        except (EngineOverloaded, TooManyStreams) as error:
-            return Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
-        except EngineClosed as error:
-            return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
-        except Exception as error:  # noqa: BLE001  # whatever a validator of the user's raises
-            return Answer(Code.REJECTED if is_rejection(error) else Code.FAILED, error=error)
+        except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
+            return _not_begun(error)
         finally:
             current_trace.reset(token)
             current_caller.reset(identity)
@@ -349,6 +346,19 @@ class FlowServer:
 
 def _refusal() -> Answer:
     return Answer(Code.DRAINING, error=ServerDraining(DRAIN_RETRY_S), retry_after=DRAIN_RETRY_S)
+
+
+def _not_begun(error: Exception) -> Answer:
+    """Return the answer to a call that the engine has not accepted."""
+    if isinstance(error, WrongIsolation):
+        _log.error("%s", error)  # no caller can correct that
+    if isinstance(error, FlowInputError | WrongIsolation):
+        return Answer(Code.INVALID_INPUT, error=error)
+    if isinstance(error, EngineOverloaded | TooManyStreams):
+        return Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
+    if isinstance(error, EngineClosed):
+        return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
+    return Answer(Code.REJECTED if is_rejection(error) else Code.FAILED, error=error)
 
 
 def _outcome(execution: Execution[Any], served: Flow[Any, Any]) -> Answer:

@@ -7,8 +7,10 @@ import io
 import mimetypes
 import os
 import re
+import stat
 import tempfile
 import weakref
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any
 
@@ -120,7 +122,8 @@ class FileResponse:
     """A result that an HTTP server sends as a file. gRPC and consumers send its bytes.
 
     - `content_or_path`: the content as bytes, or a path as a `Path` or a string. The server sends a
-      path in pieces, and honours `Range`. Never pass a path that a caller has chosen.
+      path in pieces, and honours `Range`. You may delete the file once this object exists. Never
+      pass a path that a caller has chosen.
     - `content_type`: by default it is guessed from `filename` or the path.
     - `filename`: makes a browser save the file under this name.
 
@@ -135,10 +138,14 @@ class FileResponse:
     ) -> None:
         self.content: bytes | None = None
         self.path: Path | None = None
+        self._held: IO[bytes] | None = None  # keeps the content of a file that is deleted
         if isinstance(content_or_path, bytes | bytearray | memoryview):
             self.content = bytes(content_or_path)
         elif isinstance(content_or_path, str | os.PathLike):
             self.path = Path(content_or_path).absolute()
+            with suppress(OSError):  # it may be written later
+                self._held = _open_regular(self.path)
+                weakref.finalize(self, self._held.close)
         else:
             kind = type(content_or_path).__name__  # type: ignore[unreachable]
             raise ConfigError(f"FileResponse: expected bytes or a path, got {kind}")
@@ -149,7 +156,26 @@ class FileResponse:
 
     def read(self) -> bytes:
         """Return the whole content. Raises `OSError` if the path cannot be read."""
-        return self.path.read_bytes() if self.path is not None else self.content or b""
+        if self.path is None:
+            return self.content or b""
+        with self._open() as file:
+            file.seek(0)
+            return file.read()
+
+    def _open(self) -> IO[bytes]:
+        """Open the path. Readers of a deleted file share their position. Raises `OSError`."""
+        assert self.path is not None
+        try:
+            return _open_regular(self.path)
+        except FileNotFoundError:
+            if self._held is None:
+                raise
+            return os.fdopen(os.dup(self._held.fileno()), "rb")
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        is_deleted = self._held is not None and self.path is not None and not self.path.exists()
+        source = self.read() if self.path is None or is_deleted else self.path
+        return FileResponse, (source, self.content_type, self.filename)
 
     def __repr__(self) -> str:
         return f"<FileResponse {self.filename or self.path or self.content_type}>"
@@ -163,6 +189,12 @@ class FileResponse:
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: Any, handler: Any) -> dict[str, Any]:
         return {"type": "string", "format": "binary"}
+
+
+def _open_regular(path: Path) -> IO[bytes]:
+    if not stat.S_ISREG(path.stat().st_mode):  # opening a pipe would wait without end
+        raise OSError(f"{path} is not a regular file")
+    return path.open("rb")
 
 
 def _type_of(name: str) -> str:

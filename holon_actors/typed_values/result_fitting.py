@@ -106,8 +106,13 @@ class ResultFitting:
     def _items(self, schema: Schema, value: Any) -> Any:
         if type(value) is not list and (rows := labelled(value, "$")) is not None:
             value = rows
-        if not _has_items(value):
-            return MISFIT
+        if not _has_items(value):  # one record in place of a list has no further fields either
+            items = (
+                self.innermost(schema.get("items_schema", ANY))
+                if schema["type"] == "list"
+                else schema
+            )
+            return self._fit(items, value) if items["type"] in _RECORDS else MISFIT
         if isinstance(value, set | frozenset):
             value = in_order(value)
         schemas = item_schemas(schema, len(value))
@@ -125,6 +130,9 @@ class ResultFitting:
         return schema["cls"].model_construct(self._part(schema["schema"], root))
 
     def _record(self, schema: Schema, value: Any) -> Any:
+        if type(value) is list:  # of records, in place of one
+            items = [self._record(schema, each) for each in value]
+            return MISFIT if any(each is MISFIT for each in items) else items
         fields = self.fields_of(schema)
         is_own = schema["type"] != "typed-dict" and isinstance(value, schema["cls"])
         found = _found(fields, value)

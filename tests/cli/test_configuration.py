@@ -31,7 +31,7 @@ def values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     def run(*args: str) -> dict[str, Any]:
         found: dict[str, Any] = {}
 
-        def serve(make: Any, options: Any, announce: Any) -> None:
+        def serve(make: Any, options: Any, announce: Any, **_: Any) -> None:
             found.update(vars(options))
 
             async def enter() -> None:

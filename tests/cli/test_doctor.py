@@ -30,7 +30,7 @@ def test_every_requirement_and_extra_of_the_package_is_checked():
 def test_an_extra_has_a_use_if_something_imports_it():
     source = "\n".join(path.read_text() for path in (ROOT / "holon_actors").rglob("*.py"))
     imported = set(re.findall(r"^ *(?:from|import) (\w+)", source, re.MULTILINE))
-    imported.add("uvloop")  # by programs, which choose their event loop
+    imported.add("swagger_ui")  # only its files are read
     imported.add("cramjam")  # by aiokafka
     for extra, modules in EXTRAS.items():
         used = {dist for dist, module in modules.items() if module.split(".")[0] in imported}

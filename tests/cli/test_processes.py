@@ -162,11 +162,12 @@ async def test_a_killed_process_is_replaced_and_only_its_callers_notice(serve) -
     served = serve("--http", "0")
     killed, other = served.facts["pids"]
     async with load_on(served) as load:
-        assert Counter(load.last_pid.values()) == {killed: CALLERS // 2, other: CALLERS // 2}
+        before = Counter(load.last_pid.values())
+        assert before.keys() == {killed, other}
         os.kill(killed, signal.SIGKILL)
         await served.logged(f"process {killed} ended with signal 9")
         await until(lambda: killed not in load.last_pid.values())
-    assert [pid for pid, _ in load.failures] == [killed] * (CALLERS // 2)
+    assert [pid for pid, _ in load.failures] == [killed] * before[killed]
     while (await served.post("/who"))["pid"] == other:
         pass
     assert await served.metric("holon_serve_process_restarts_total") == 1
@@ -255,3 +256,18 @@ def test_an_option_that_would_have_no_effect_is_an_error(start_holon, write, opt
     process = start_holon("serve", "app.py", *options.split())
     _, error = process.communicate(timeout=120)
     assert (process.returncode, text in error) == (2, True), error
+
+
+async def test_new_connections_avoid_a_process_that_is_blocked(serve) -> None:
+    served = serve("--http", "0")
+    blocked, other = served.facts["pids"]
+    os.kill(blocked, signal.SIGSTOP)
+    calls, in_a_row = [], 0
+    try:
+        while in_a_row < 4:  # until it is noticed, every second call waits
+            calls.append(asyncio.ensure_future(served.post("/who")))
+            done, _ = await asyncio.wait(calls[-1:], timeout=1)
+            in_a_row = in_a_row + 1 if done else 0
+    finally:
+        os.kill(blocked, signal.SIGCONT)
+    assert [each["pid"] for each in await asyncio.gather(*calls)][-4:] == [other] * 4

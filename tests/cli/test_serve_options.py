@@ -86,3 +86,13 @@ async def test_the_timeout_limits_a_call_whose_client_would_wait_longer(start_ho
     async with GrpcClient(json.loads(process.stdout.readline())["grpc"]) as client:
         with pytest.raises(GrpcCallError, match=r"0\.01 s"):
             await client.call("wait", timeout=120)
+
+
+async def test_no_text_of_a_caller_begins_a_line_of_the_log(start_holon, write) -> None:
+    write("app.py", "from holon_actors import flow\n@flow\ndef fail(text): raise ValueError(text)")
+    process = start_holon("serve", "app.py", "--http", "0", "--json")
+    url = json.loads(process.stdout.readline())["http"]
+    async with aiohttp.ClientSession(url) as http, http.post("/fail", json="a\nFORGED\rFORGED"):
+        process.terminate()
+    lines = process.communicate(timeout=60)[1].splitlines()
+    assert [line for line in lines if line.endswith("FORGED")] == ["  FORGED"] * 2

@@ -65,12 +65,13 @@ async def test_large_answers_do_not_fill_the_memory() -> None:
         await store.begin(key, "f", 10.0, again=False)
         await store.finish(key, b"123456", 60.0)
     assert await store.begin("new", "f", 10.0, again=False) == Record("f", "done", b"123456")
-    assert await store.begin("old", "f", 10.0, again=False) is None
+    assert await store.begin("old", "f", 10.0, again=False) == Record("f", "lost")
+    assert await store.begin("old", "f", 10.0, again=True) is None
     await store.finish("old", b"longer than all", 60.0)
     assert await store.begin("old", "f", 10.0, again=False) == Record(
         "f", "done", b"longer than all"
     )
-    assert await store.begin("new", "f", 10.0, again=False) is None
+    assert await store.begin("new", "f", 10.0, again=False) == Record("f", "lost")
 
 
 async def test_a_full_store_drops_lost_calls_before_newer_answers() -> None:
@@ -83,3 +84,12 @@ async def test_a_full_store_drops_lost_calls_before_newer_answers() -> None:
         await store.begin(key, "f", 10.0, again=False)
         await store.finish(key, b"", 60.0)
     assert await store.begin("old", "f", 10.0, again=False) == Record("f", "done")
+
+
+async def test_large_responses_make_room_first_and_their_calls_do_not_run_again() -> None:
+    store = MemoryStore(lambda: 0.0, max_bytes=250_000)
+    for key, size in (("small", 1), ("a", 100_000), ("b", 100_000), ("c", 100_000)):
+        await store.begin(key, "f", 1.0, again=False)
+        await store.finish(key, bytes(size), 1.0)
+    found = [await store.begin(key, "f", 1.0, again=False) for key in ("small", "a", "b", "c")]
+    assert [record.state for record in found] == ["done", "lost", "done", "done"]

@@ -366,3 +366,12 @@ def test_a_table_parameter_takes_rows_or_columns() -> None:
         assert received(pandas.DataFrame, value)["a"].tolist() == [1, 2]
     with pytest.raises(FlowInputError, match="not a DataFrame"):
         received(pandas.DataFrame, {"a": [1, 2], "b": [1]})
+
+
+def test_one_record_in_place_of_a_list_or_the_reverse_has_only_the_declared_fields() -> None:
+    class Public(BaseModel):
+        name: str
+
+    row = {"name": "a", "password": "secret"}
+    assert ResultEncoder(list[Public] | None).values(row) == {"name": "a"}
+    assert ResultEncoder(Public).values([row]) == [{"name": "a"}]

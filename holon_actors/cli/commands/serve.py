@@ -90,7 +90,8 @@ def command(
     if reload and process is None:
         from holon_actors.cli.servers.reloading import serve_again  # noqa: PLC0415  # for development
 
-        serve_again(target)
+        given = click.get_current_context().get_parameter_source("drain_timeout")
+        serve_again(target, drains_briefly=given is click.core.ParameterSource.DEFAULT)
     elif protocols.http is None and protocols.grpc is None:
         serve_node(target, port_option="--mesh", uvloop=not no_uvloop, **options)
     elif processes is not None and process is None:

@@ -82,7 +82,7 @@ class FlowInput:
         if that is accepted, else by the default of the field.
         """
         nulls, left_out, texts = set[Any](), set[Any](), set[Any]()  # columns, by their stage
-        filled = document
+        filled, fields = document, self.types.field_names()
         # A flow that runs for each row reports its columns one by one.
         while error := self.misfit(self._argument(filled)):
             before = len(nulls), len(left_out), len(texts)
@@ -91,6 +91,8 @@ class FlowInput:
                     texts.add(column)
                 elif given is None and column in nulls:
                     left_out.add(column)
+                    if column not in fields:  # a key of a dict has no default
+                        texts.add(column)
                 elif isinstance(given, str) and not given:
                     nulls.add(column)
             if before == (len(nulls), len(left_out), len(texts)):

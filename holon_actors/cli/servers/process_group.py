@@ -286,7 +286,8 @@ class ProcessGroup(Startable):
             except OSError as error:
                 reason = str(error)
             if reason is not None:
-                _log.error("the new code failed to start (%s): the old processes go on", reason)
+                text = "the new code failed to start (%s): %d of the old processes go on"
+                _log.error(text, reason, len(self._slots) - slot)
                 return
             before = self._slots[slot]
             self._place(member, slot)

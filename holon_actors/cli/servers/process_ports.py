@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import fcntl
 import logging
 import socket
+import termios
 from collections import deque
+from contextlib import suppress
 
 from holon_transports import EndpointInUse
 
@@ -17,6 +20,7 @@ Address = tuple[str, int]
 _BACKLOG = 2048
 _ACCEPTS_MAX = 128  # in one turn of the event loop
 _RETRY_S = 0.05
+_BLOCKED_S = 0.5
 
 _log = logging.getLogger("holon_actors")
 
@@ -60,6 +64,7 @@ class Distributor:
         self._listener = listener
         self._loop = asyncio.get_running_loop()
         self._channels: deque[socket.socket] = deque()
+        self._empty_at: dict[socket.socket, float] = {}  # when each had last been read to its end
         self._held: socket.socket | None = None  # no process has had room for it
         self._timer: asyncio.TimerHandle | None = None
         self._loop.add_reader(listener, self._accept)
@@ -73,6 +78,7 @@ class Distributor:
         """Pass it no more."""
         if channel in self._channels:
             self._channels.remove(channel)
+            self._empty_at.pop(channel, None)
 
     def close(self) -> None:
         """Stop accepting connections."""
@@ -104,11 +110,23 @@ class Distributor:
         self._accept()
 
     def _pass_on(self, connection: socket.socket) -> bool:
-        for _ in range(len(self._channels)):
-            self._channels.rotate(-1)
-            try:
-                socket.send_fds(self._channels[-1], [b"c"], [connection.fileno()])
-            except OSError:  # the process is busy, or has ended
-                continue
-            return True
+        for even_if_blocked in (False, True):
+            for _ in range(len(self._channels)):
+                self._channels.rotate(-1)
+                channel = self._channels[-1]
+                if even_if_blocked or not self._is_blocked(channel):
+                    with suppress(OSError):  # the channel is full, or its process has ended
+                        socket.send_fds(channel, [b"c"], [connection.fileno()])
+                        return True
         return False
+
+    def _is_blocked(self, channel: socket.socket) -> bool:
+        """Return whether a process has left a connection unread for a while."""
+        now = self._loop.time()
+        try:
+            has_unread = any(fcntl.ioctl(channel, termios.TIOCOUTQ, bytes(4)))
+        except OSError:  # not Linux
+            has_unread = False
+        if not has_unread:
+            self._empty_at[channel] = now
+        return now - self._empty_at.setdefault(channel, now) > _BLOCKED_S

@@ -21,12 +21,15 @@ from holon_actors.cli.interrupts import run_interruptible
 __all__ = ["serve_again"]
 
 LOOK_S = 0.3
+DRAIN_TIMEOUT = "3s"
 HOLON = sys.executable, "-m", "holon_actors.cli"
 Times = frozenset[tuple[Path, int, int]]
 
 
-def serve_again(target: str) -> None:
+def serve_again(target: str, *, drains_briefly: bool = False) -> None:
     """Run the server of `FILE[:FLOW]`, and a new one after each change, until a signal comes."""
+    if drains_briefly:  # else an open stream would delay each restart by half a minute
+        os.environ["HOLON_DRAIN_TIMEOUT"] = DRAIN_TIMEOUT
     # A terminal that closes does not reach the server, which would keep its ports.
     if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # not under `nohup`
         signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))

@@ -264,7 +264,7 @@ def _logging(options: ServingOptions) -> Iterator[None]:
         return
     handler = logging.StreamHandler()
     json_wanted = options.log_format == "json"
-    handler.setFormatter(_JsonLines() if json_wanted else logging.Formatter(_TEXT_FORMAT))
+    handler.setFormatter(_JsonLines() if json_wanted else _Text(_TEXT_FORMAT))
     level = root.level
     root.setLevel(options.log_level.upper())
     root.addHandler(handler)
@@ -276,6 +276,13 @@ def _logging(options: ServingOptions) -> Iterator[None]:
 
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+
+
+class _Text(logging.Formatter):
+    """Indents all lines of a record but the first, so that no text in it looks like a record."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return "\n  ".join(super().format(record).splitlines())
 
 
 class _JsonLines(logging.Formatter):

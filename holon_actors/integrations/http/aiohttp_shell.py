@@ -31,7 +31,7 @@ class Shell:
 
     async def handle(self, given: web.Request) -> web.StreamResponse:
         """Return the response to a request."""
-        body = _Body(given, self._limits, asks=not self._is_routed)
+        body = _Body(given, self._limits, is_routed=self._is_routed)
         url = given.rel_url
         request = body.request = Request(
             method=given.method,
@@ -107,20 +107,23 @@ def _date_line(seconds: int) -> str:
 
 
 class _Body:
-    """The body of a request. With `asks`, it answers `Expect`, as a router would have."""
+    """The body of a request. If it `is_routed`, the application around has answered `Expect`, and
+    decompresses it.
+    """
 
-    __slots__ = ("_asks", "_given", "_limits", "request")
+    __slots__ = ("_given", "_is_routed", "_limits", "request")
 
-    def __init__(self, given: web.Request, limits: Limits, *, asks: bool) -> None:
+    def __init__(self, given: web.Request, limits: Limits, *, is_routed: bool) -> None:
         self._given = given
         self._limits = limits
-        self._asks = asks
+        self._is_routed = is_routed
         self.request: Request
 
     async def read(self) -> bytes:
         """Return the body, and read no more than the limit."""
         content = self._given.content
-        if content.is_eof() and content.exception() is None:  # all has come, as usual
+        is_plain = "content-encoding" not in self._given.headers
+        if content.is_eof() and is_plain and content.exception() is None:  # as usual
             body = content.read_nowait()
             (self.request.limits or self._limits).check_size(len(body))
             return body
@@ -133,11 +136,12 @@ class _Body:
         given, limits = self._given, self.request.limits or self._limits
         limits.check_size(given.content_length or 0)
         expects = given.headers.get("expect", "").lower() == "100-continue"
-        if self._asks and expects and given.version == HttpVersion11:
+        if not self._is_routed and expects and given.version == HttpVersion11:
             await given.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             given.writer.output_size = 0  # the response has not begun
+        encoding = "" if self._is_routed else given.headers.get("content-encoding", "")
         try:
-            await pass_within(limits, given.content.iter_any(), take)
+            await pass_within(limits, given.content.iter_any(), take, encoding)
         except web.RequestPayloadError as error:
             raise ContentError(f"the body is malformed: {error}") from None
 

@@ -157,7 +157,7 @@ class FlowApp:
         value = answer.value if call.idempotency_key is None else from_stored(answer.value)
         try:
             if isinstance(value, FileResponse):
-                return await download(value, request, endpoint.status)
+                return download(value, request, endpoint.status)
             body = writing.write(results, value)
         except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
             return _unsendable(endpoint, request, value, error)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 from urllib.parse import unquote
@@ -11,7 +10,6 @@ from urllib.parse import unquote
 from holon_actors.integrations.http.body_reading import Limits, pass_within
 from holon_actors.integrations.http.messages import (
     CallerLeft,
-    ContentError,
     Request,
     Response,
     Take,
@@ -24,9 +22,6 @@ Answer = Callable[[Request], Awaitable[Response]]
 Receive = Callable[[], Awaitable[dict[str, Any]]]
 Send = Callable[[dict[str, Any]], Awaitable[None]]
 Stop = Callable[[], Awaitable[None]]
-
-_GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
-_MEMBERS_MAX = 1_000  # each one costs a copy of the rest of the body
 
 
 def asgi_app(answer: Answer, limits: Limits, stop: Stop) -> Callable[..., Awaitable[None]]:
@@ -113,12 +108,7 @@ class _Exchange:
             return
         limits = self._request.limits or self._limits
         limits.check_size(_length_of(self._headers))
-        if self._headers.get("content-encoding", "").lower() in ("gzip", "deflate"):
-            packed: list[bytes] = []
-            await pass_within(limits, self._chunks(), packed.append)
-            take(_unpacked(b"".join(packed), limits))
-        else:
-            await pass_within(limits, self._chunks(), take)
+        await pass_within(limits, self._chunks(), take, self._headers.get("content-encoding", ""))
         self._is_read.set()
 
     async def _chunks(self) -> AsyncIterator[bytes]:
@@ -176,26 +166,6 @@ def _raw_path_of(scope: dict[str, Any]) -> str:
     """Return the path as it was sent, or nothing if a middleware has changed the decoded one."""
     raw = (scope.get("raw_path") or b"").partition(b"?")[0].decode("utf-8", "replace")
     return raw if unquote(raw) == scope["path"] else ""
-
-
-def _unpacked(body: bytes, limits: Limits) -> bytes:
-    """Return a body as it was before its compression. Of gzip it may have several members."""
-    found = bytearray()
-    for _ in range(_MEMBERS_MAX):
-        if not body:
-            break
-        unpacking = zlib.decompressobj(_GZIP_OR_ZLIB)
-        try:
-            found += unpacking.decompress(body, limits.size_max + 1 - len(found))
-        except zlib.error as error:
-            raise ContentError(f"the body is malformed: {error}") from None
-        limits.check_size(len(found))
-        if not unpacking.eof:
-            raise ContentError("the body is malformed: its compressed data is truncated")
-        body = unpacking.unused_data
-    if body:
-        raise ContentError(f"the body has more than {_MEMBERS_MAX} compressed members")
-    return bytes(found)
 
 
 def _length_of(headers: dict[str, str]) -> int:

@@ -7,11 +7,16 @@ time grows with what has arrived, so that large uploads over slow lines are poss
 from __future__ import annotations
 
 import asyncio
+import zlib
 from collections.abc import AsyncIterator
 
-from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, Take
+from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, ContentError, Take
 
 __all__ = ["Limits", "pass_within"]
+
+_GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
+_MEMBERS_MAX = 1_000  # each one costs a copy of the rest of its piece
+_PIECE_BYTES = 1 << 18
 
 
 class Limits:
@@ -32,8 +37,25 @@ class Limits:
         return began + self.wait_s + size / self.rate_min
 
 
-async def pass_within(limits: Limits, chunks: AsyncIterator[bytes], take: Take) -> None:
-    """Pass each piece of a body to `take`. Raises `BodyTooLarge` and `BodyTooSlow`."""
+async def pass_within(
+    limits: Limits, chunks: AsyncIterator[bytes], take: Take, encoding: str = ""
+) -> None:
+    """Pass each piece of a body to `take`, as it was before its `Content-Encoding`. Raises
+    `BodyTooLarge`, `BodyTooSlow` and `ContentError`.
+    """
+    encoding = encoding.strip().lower()
+    if encoding in ("br", "zstd"):
+        raise ContentError(f"the body may be compressed with gzip or deflate, not with {encoding}")
+    if encoding not in ("gzip", "x-gzip", "deflate"):  # clients name character sets there, too
+        await _pass_within(limits, chunks, take)
+        return
+    decompressor = _Decompressor(limits, take, may_be_raw=encoding == "deflate")
+    await _pass_within(limits, chunks, decompressor.take)
+    if decompressor.member is not None:
+        raise ContentError("the body is malformed: its compressed data is truncated")
+
+
+async def _pass_within(limits: Limits, chunks: AsyncIterator[bytes], take: Take) -> None:
     began = asyncio.get_running_loop().time()
     size = 0
     try:
@@ -45,3 +67,38 @@ async def pass_within(limits: Limits, chunks: AsyncIterator[bytes], take: Take) 
                 limit.reschedule(limits.ends_at(began, size))
     except TimeoutError:
         raise BodyTooSlow(f"the body arrived too slowly: {size} bytes so far") from None
+
+
+class _Decompressor:
+    """Passes on what gzip or deflate data holds, in small pieces and within the limit of size."""
+
+    def __init__(self, limits: Limits, take: Take, *, may_be_raw: bool) -> None:
+        self._limits = limits
+        self._take = take
+        self._may_be_raw = may_be_raw
+        self._size = 0
+        self._members = 0
+        self.member: zlib._Decompress | None = None  # that has begun; gzip may have several
+
+    def take(self, data: bytes) -> None:
+        """Take the next piece of the compressed data."""
+        has_more = False  # the member may hold output back
+        while data or has_more:
+            member = self.member = self.member or self._next_member(data[0])
+            try:
+                piece = member.decompress(data, _PIECE_BYTES)
+            except zlib.error as error:
+                raise ContentError(f"the body is malformed: {error}") from None
+            self._size += len(piece)
+            self._limits.check_size(self._size)
+            self._take(piece)
+            data, has_more = member.unconsumed_tail, len(piece) == _PIECE_BYTES
+            if member.eof:
+                self.member, data, has_more = None, member.unused_data, False
+
+    def _next_member(self, first_byte: int) -> zlib._Decompress:
+        self._members += 1
+        if self._members > _MEMBERS_MAX:
+            raise ContentError(f"the body has more than {_MEMBERS_MAX} compressed members")
+        is_raw = self._may_be_raw and first_byte & 0x0F != 8 and first_byte != 0x1F
+        return zlib.decompressobj(-zlib.MAX_WBITS if is_raw else _GZIP_OR_ZLIB)

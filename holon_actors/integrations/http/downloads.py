@@ -5,10 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import stat
 from collections.abc import AsyncIterator
 from email.utils import formatdate
-from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
 
@@ -36,7 +34,7 @@ def from_stored(value: Any) -> Any:
     return value
 
 
-async def download(file: FileResponse, request: Request, status: int) -> Response:
+def download(file: FileResponse, request: Request, status: int) -> Response:
     """Return the response with a file. Raises `OSError` if its path cannot be read."""
     headers = {"Content-Type": file.content_type, "X-Content-Type-Options": "nosniff"}
     headers["Content-Disposition"] = (
@@ -44,7 +42,8 @@ async def download(file: FileResponse, request: Request, status: int) -> Respons
     )
     if file.path is None:
         return Response(status=status, headers=headers, body=file.read())
-    opened, facts = await asyncio.to_thread(_open, file.path)
+    opened = file._open()
+    facts = os.fstat(opened.fileno())
     size, tag = facts.st_size, f'"{facts.st_mtime_ns:x}-{facts.st_size:x}"'
     modified = formatdate(facts.st_mtime, usegmt=True)
     headers |= {"Accept-Ranges": "bytes", "ETag": tag, "Last-Modified": modified}
@@ -62,13 +61,6 @@ async def download(file: FileResponse, request: Request, status: int) -> Respons
     if request.method == "HEAD":
         stop = start
     return Response(status=status, headers=headers, body=_Pieces(opened, start, stop))
-
-
-def _open(path: Path) -> tuple[IO[bytes], os.stat_result]:
-    if not stat.S_ISREG(path.stat().st_mode):  # opening a pipe would wait without end
-        raise OSError(f"{path} is not a regular file")
-    opened = path.open("rb")
-    return opened, os.fstat(opened.fileno())
 
 
 def _range_of(header: str, size: int) -> tuple[int, int] | None:
@@ -93,15 +85,16 @@ class _Pieces:
 
     def __init__(self, file: IO[bytes], start: int, stop: int) -> None:
         self._file = file
-        self._left = stop - start
-        file.seek(start)
+        self._at = start
+        self._stop = stop
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        while self._left:
-            piece = await asyncio.to_thread(self._file.read, min(self._left, _CHUNK))
+        while self._at < self._stop:
+            size = min(self._stop - self._at, _CHUNK)
+            piece = await asyncio.to_thread(os.pread, self._file.fileno(), size, self._at)
             if not piece:  # the connection has to break, as the length has been promised
                 raise OSError(f"{self._file.name} became shorter while it was sent")
-            self._left -= len(piece)
+            self._at += len(piece)
             yield piece
 
     async def aclose(self) -> None:

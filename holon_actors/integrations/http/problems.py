@@ -116,7 +116,7 @@ def problem_of(
             detail = str(error) if is_ours else f"flow {flow!r} failed"
             _log.error("%s (%s, trace %s)", detail, instance, trace_id, exc_info=error)
         case Code.CANCELLED:
-            detail = f"flow {flow!r} was cancelled"
+            detail = f"flow {flow!r} was cancelled, as the server is shutting down"
         case _:
             detail = str(error)
     if code in (Code.INVALID_INPUT, Code.REJECTED) and isinstance(error, FlowInputError):

@@ -239,7 +239,7 @@ class HttpServer(FlowServing):
             await self.stop()
 
         application = web.Application(client_max_size=self._limits.size_max)
-        application.router.add_route("*", "/{path:.*}", handler)
+        application.router.add_route("*", r"/{path:[\s\S]*}", handler)
         application.on_shutdown.append(drain)
         application.on_cleanup.append(end)
         return application
@@ -272,6 +272,7 @@ class HttpServer(FlowServing):
             handler,
             handler_cancellation=True,
             access_log=None,
+            auto_decompress=False,  # it would take truncated gzip data for complete
             keepalive_timeout=IDLE_S,
             lingering_time=LINGER_S,
             logger=_server_log(),

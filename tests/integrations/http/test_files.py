@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import hashlib
 import os
 import tempfile
@@ -232,3 +233,29 @@ async def test_over_grpc_files_are_bytes() -> None:
 
     async with GrpcServer(flows=[reverse]) as server, GrpcClient(server.address) as client:
         assert await client.call("reverse", b"\xff\x00") == b"\x00\xff"
+
+
+@pytest.mark.parametrize("isolation", ["thread", "process"])
+async def test_a_temporary_file_is_sent_although_it_is_deleted_before(isolation) -> None:
+    @flow(isolation=isolation)
+    def report() -> FileResponse:
+        with tempfile.NamedTemporaryFile() as file:
+            file.write(b"content")
+            file.flush()
+            return FileResponse(file.name)
+
+    async with serving([report]) as send:
+        for key in ({}, {"Idempotency-Key": "k"}):
+            assert (await send("POST /report", headers=key)).body == b"content"
+
+
+async def test_a_compressed_upload_arrives_whole_or_is_rejected_quietly(caplog) -> None:
+    content = os.urandom(5_000) + bytes(3_000_000)
+    packed, headers = gzip.compress(content), {"Content-Encoding": "gzip"}
+    async with serving([store]) as send:
+        assert (await send("POST /files/x", data=packed, headers=headers)).body[5] == digest(
+            content
+        )
+        for damaged in (packed[:2_000], b"junk"):
+            assert (await send("POST /files/x", data=damaged, headers=headers)).status == 400
+    assert not caplog.text
