@@ -10,6 +10,7 @@ import asyncio
 import inspect
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
+from concurrent.futures import Future
 from contextlib import AbstractContextManager, closing, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -111,6 +112,7 @@ class _Outlet:
         self._keeps_slot = keeps_slot
         self._loop = asyncio.get_running_loop()
         self._putting: asyncio.Task[Any] | None = None
+        self._taken: Future[None] | None = None  # for which the thread waits
         self._is_closed = False
 
     def open(self) -> None:
@@ -122,17 +124,37 @@ class _Outlet:
 
     def put_from_thread(self, item: Any) -> None:
         """Block until the item is taken. Raises an error if the execution has ended."""
-        asyncio.run_coroutine_threadsafe(self._put_unless_closed(item), self._loop).result()
-
-    async def _put_unless_closed(self, item: Any) -> None:
+        # Set before `_is_closed` is read, and `close` does the reverse: one sees the other. So the
+        # thread does not depend on a loop that may have ended.
+        taken = self._taken = Future()
         if self._is_closed:
             raise _ReaderGone
-        self._putting = asyncio.current_task()
-        await self.put(item)
+        self._loop.call_soon_threadsafe(self._begin_put, item, taken)
+        taken.result()
+
+    def _begin_put(self, item: Any, taken: Future[None]) -> None:
+        async def put() -> None:
+            try:
+                await self.put(item)
+            except Exception as error:  # noqa: BLE001  # the thread raises it
+                if not taken.done():
+                    taken.set_exception(error)
+            else:
+                if not taken.done():
+                    taken.set_result(None)
+            finally:
+                taken.cancel()  # no effect unless this task was cancelled
+
+        if self._is_closed:
+            taken.cancel()
+        else:
+            self._putting = self._loop.create_task(put())
 
     def close(self, _execution: object) -> None:
         """Take no more items."""
         self._is_closed = True
+        if self._taken is not None:
+            self._taken.cancel()
         if self._putting is not None:
             self._putting.cancel()
 

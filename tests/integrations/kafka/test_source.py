@@ -30,6 +30,7 @@ class Record:
     value: bytes
     key: bytes | None = None
     headers: tuple[Any, ...] = ()
+    timestamp: int = 0
 
 
 class Kafka:
