@@ -12,6 +12,7 @@ from holon_actors.runtime import Engine
 from holon_actors.runtime.threads import Completions
 from tests.runtime.sample_flows import echo
 from tests.support.soak import SOAK, runs
+from tests.support.waiting import until
 
 
 async def test_what_threads_post_arrives_once_and_in_order_per_thread() -> None:
@@ -94,6 +95,7 @@ async def test_any_mix_of_outcomes_leaves_no_slot_occupied(seed: int) -> None:
             if rng.random() < 0.05:
                 await asyncio.sleep(0)
         outcomes = await asyncio.gather(*executions, return_exceptions=True)
+        await until(lambda: not engine.stats().leases)  # a thread outlasts a caller who gives up
     stats = engine.stats()
     assert len(outcomes) == count
     ended = stats.succeeded + stats.failed + stats.cancelled + stats.timed_out
