@@ -5,12 +5,13 @@ them.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from inspect import Parameter, Signature, signature
+from inspect import Parameter, Signature
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._signature_text import signature_text
 from holon_actors.flows.inputs import without
+from holon_actors.typed_values.field_defaults import with_real_defaults
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -59,7 +60,7 @@ def signature_of(flow: Flow[Any, Any]) -> Signature:
     returns: Any = Signature.empty
     if isinstance(last, FunctionBody):
         returns = function_signature(last).return_annotation
-    return Signature(parameters, return_annotation=returns)
+    return Signature(parameters, return_annotation=returns, __validate_parameters__=False)
 
 
 def function_signature(body: FunctionBody) -> Signature:
@@ -68,11 +69,11 @@ def function_signature(body: FunctionBody) -> Signature:
     Annotations that were written as text are resolved if possible.
     """
     try:
-        return without(signature(body.function, eval_str=True), body.needs)
+        return without(with_real_defaults(body.function, eval_str=True), body.needs)
     except Exception:  # noqa: BLE001, S110  an annotation is an expression: it may raise anything
         pass
     try:
-        return without(signature(body.function), body.needs)
+        return without(with_real_defaults(body.function), body.needs)
     except (TypeError, ValueError):
         return Signature([Parameter("value", Parameter.POSITIONAL_ONLY)])
 

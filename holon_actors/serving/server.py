@@ -38,6 +38,7 @@ from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import each
 from holon_actors.serving.errors import FlowNotServed, ServerDraining, StreamNeeded, TooManyStreams
 from holon_actors.serving.idempotency import IdempotencyStore
+from holon_actors.serving.large_results import is_large
 from holon_actors.serving.metrics import read_flows
 from holon_actors.serving.rejections import is_rejection, rejection_code
 from holon_actors.serving.statistics import FlowStatistics
@@ -226,6 +227,8 @@ class FlowServer:
         if call.convert is None or answer.code is not Code.OK:
             return answer
         try:
+            if self._external and is_large(answer.value):
+                return Answer(Code.OK, await asyncio.to_thread(call.convert, answer.value))
             return Answer(Code.OK, call.convert(answer.value))
         except Exception as error:  # noqa: BLE001  # whatever a serializer of the user's raises
             return Answer(Code.FAILED, error=error)

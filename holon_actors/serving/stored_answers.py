@@ -19,6 +19,7 @@ from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, StoreUnavailable
 from holon_actors.serving.idempotency import IdempotencyStore, Record
+from holon_actors.serving.large_results import is_large
 from holon_actors.serving.rejections import is_rejection
 
 __all__ = ["Encoding", "StoredAnswers"]
@@ -51,6 +52,7 @@ class StoredAnswers:
     ) -> None:
         self._store = store
         self._encoding: Encoding = codec if encoding is None else encoding
+        self._is_json = encoding is not None
         self._keep_s = keep
         self._wait_s = STORE_WAIT_S
         self._limits: dict[asyncio.Timeout, None] = {}  # of the steps under way
@@ -195,7 +197,10 @@ class StoredAnswers:
         data = b""
         if answer.code in (Code.OK, Code.FAILED, Code.REJECTED):
             try:
-                data = self._encoded(answer)
+                if self._is_json and is_large(answer.value):  # which is slower than the codec
+                    data = await asyncio.to_thread(self._encoded, answer)
+                else:
+                    data = self._encoded(answer)
             except Exception as error:  # noqa: BLE001  # whatever an encoding raises
                 answer = Answer(Code.FAILED, error=error)
                 data = self._encoded(answer)

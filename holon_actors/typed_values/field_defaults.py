@@ -6,12 +6,15 @@ FastAPI's `Query(...)` and `Body(...)` are of the same class.
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Callable, Sequence
 from inspect import Parameter, Signature, signature
 from typing import Annotated, Any
 
 __all__ = ["field_defaults", "with_constraints", "with_field_defaults", "with_real_defaults"]
+
+_log = logging.getLogger("holon_actors")
 
 
 def field_defaults(function: Callable[..., Any]) -> dict[str, Any]:
@@ -35,11 +38,11 @@ def with_constraints(hint: Any, field: Any) -> Any:
     return Annotated[hint, *field.metadata, Field(**facts)]
 
 
-def with_real_defaults(function: Callable[..., Any]) -> Signature:
+def with_real_defaults(function: Callable[..., Any], *, eval_str: bool = False) -> Signature:
     """Return the signature of a function with the defaults that its fields carry. Raises the errors
     of `inspect.signature`.
     """
-    seen, fields = signature(function), field_defaults(function)
+    seen, fields = signature(function, eval_str=eval_str), field_defaults(function)
     if not fields:
         return seen
     parameters = [
@@ -60,6 +63,9 @@ def with_field_defaults(
     call: Callable[..., Any], fields: dict[str, Any], positional: Sequence[str]
 ) -> Callable[..., Any]:
     """Return `call` as a function that passes the real default for each field that is left out."""
+    for name, field in fields.items():
+        if field.validation_alias not in (None, name):
+            _log.warning("parameter %r is passed by its own name: its alias has no effect", name)
 
     def filled(*args: Any, **kwargs: Any) -> Any:
         for name, field in fields.items():

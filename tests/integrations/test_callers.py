@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
+import threading
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
-from typing import Any
+from typing import Annotated, Any
 
 import grpc
 import pytest
+from pydantic import PlainSerializer
 
 from holon_actors import (
     Conflict,
@@ -319,3 +321,21 @@ async def test_several_lines_of_a_header_are_one_list() -> None:
     async with serving([baggage]) as send:
         reply = await send("POST /baggage", headers=[("baggage", "a=1"), ("baggage", "b=2")])
     assert reply.body == "a=1, b=2"
+
+
+@pytest.mark.parametrize("key", [None, "k"])
+async def test_a_large_result_is_encoded_off_the_event_loop(served, key) -> None:
+    threads = set()
+
+    def note(number: int) -> int:
+        threads.add(threading.current_thread())
+        return number
+
+    def numbers(count: int) -> None:
+        return list(range(count))
+
+    numbers.__annotations__["return"] = list[Annotated[int, PlainSerializer(note)]]
+    async with served([numbers]) as client:
+        assert await client().call("numbers", 5_000, idempotency_key=key) == list(range(5_000))
+    assert threads
+    assert threading.current_thread() not in threads

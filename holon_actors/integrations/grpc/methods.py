@@ -39,6 +39,7 @@ from holon_actors.integrations.grpc.statuses import schema_changed, status_of
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, ServedFlow
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 
 __all__ = ["Methods", "Serving"]
@@ -167,8 +168,9 @@ class _Method:
             answer = await asyncio.shield(self._flows.detach(call))
         if answer.code is Code.OK:
             try:
-                is_stored = call.idempotency_key is not None
-                reply = self._encoded(answer.value if is_stored else self._as_sent(answer.value))
+                value = answer.value
+                encode = self._reply_with if call.idempotency_key is None else self._encoded
+                reply = await asyncio.to_thread(encode, value) if is_large(value) else encode(value)
             except Exception as error:  # noqa: BLE001  # also of a serializer of the user's
                 answer = Answer(Code.FAILED, error=error)
             else:
@@ -181,7 +183,7 @@ class _Method:
         """Answer a call of a generator. Its next item is asked for when this one was taken."""
 
         async def put(item: Any) -> None:
-            reply = self._encoded(self._as_sent(item))
+            reply = self._reply_with(item)
             try:
                 await context.write(reply)
             except grpc.aio.BaseError:  # the reader has left, which is no failure of the flow
@@ -240,6 +242,9 @@ class _Method:
         except DecodeError:
             reason = "the message is malformed, or nested too deeply"
             raise FlowInputError(self._served.name, None, reason) from None
+
+    def _reply_with(self, result: Any) -> bytes:
+        return self._encoded(self._as_sent(result))
 
     def _as_sent(self, result: Any) -> Any:
         """Return a result as its declared type has it. Raises `Misfit`."""

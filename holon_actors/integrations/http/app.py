@@ -32,6 +32,7 @@ from holon_actors.integrations.http.messages import (
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.integrations.http.routes import Endpoint, RouteTable
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
+from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.units import parse_duration
@@ -158,7 +159,10 @@ class FlowApp:
         try:
             if isinstance(value, FileResponse):
                 return download(value, request, endpoint.status)
-            body = writing.write(results, value)
+            if is_large(value):
+                body = await asyncio.to_thread(writing.write, results, value)
+            else:
+                body = writing.write(results, value)
         except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
             return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}

@@ -8,6 +8,7 @@ Neither drops a value that was sent under a name that the flow has.
 from __future__ import annotations
 
 import inspect
+import logging
 from collections.abc import Mapping
 from typing import Any, get_args
 
@@ -23,10 +24,12 @@ from holon_actors.flows.schema import UNSETTABLE, schema_of
 from holon_actors.flows.shape import entry_chain, entry_of
 from holon_actors.integrations.http.forms import FormFields, resolved
 from holon_actors.integrations.http.messages import ContentError
+from holon_actors.typed_values.arrays import reader_of
 from holon_actors.typed_values.field_defaults import with_real_defaults
 from holon_actors.typed_values.files import UploadFile
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.json_values import without_marks
+from holon_actors.typed_values.results import core_schema_of
 
 __all__ = ["NO_BODY", "Binding", "mentions"]
 
@@ -38,10 +41,12 @@ _PASS_SETTINGS = frozenset(
     | {"debounce", "throttle", "rate_limit"}
 )
 
+_log = logging.getLogger("holon_actors")
+
 
 class Binding:
-    """The parameters of a flow at a route. Raises `ConfigError` for a path field that none
-    takes.
+    """The parameters of a flow at a route. Raises `ConfigError` for a parameter that no request can
+    fill, and for a path field that none takes.
     """
 
     def __init__(self, flow: Flow[Any, Any], route: Route | None) -> None:
@@ -68,6 +73,18 @@ class Binding:
         whole = {} if self.whole is None else self.schemas[self.whole]
         self._members = _members_of(whole)
         self.form_schemas = self._members | self.schemas
+        self._check(flow, route)
+
+    def _check(self, flow: Flow[Any, Any], route: Route | None) -> None:
+        for name in self.parameters.inputs:
+            if name in self.parameters.required and _is_unsendable(self.hints[name]):
+                text = (
+                    f"flow {flow.meta.name!r}: no request can fill the parameter {name!r}, as its"
+                    " class has no JSON form; use a model or a resource, or set http=False"
+                )
+                if route is not None:
+                    raise ConfigError(text)
+                _log.warning("%s", text)  # a file may have such a flow only as a stage
         for name in self.in_path:
             if name not in self.hints and not self._takes_any(name):
                 assert route is not None
@@ -208,6 +225,14 @@ def _first_function(flow: Flow[Any, Any], *, in_branches: bool) -> FunctionBody 
         found = (_first_function(branch, in_branches=True) for branch in body.branches)
         return next((each for each in found if each not in (None, identity.body)), None)
     return body if isinstance(body, FunctionBody) else None
+
+
+def _is_unsendable(hint: Any) -> bool:
+    """Return whether a hint takes only instances of a class that no JSON value becomes."""
+    schema = None if hint is Any else core_schema_of(hint)
+    if schema is None or schema["type"] != "is-instance" or reader_of(schema["cls"]):
+        return False
+    return not any(isinstance(each, schema["cls"]) for each in ("", b"", 0, 0.0, [], {}))
 
 
 def _settings_of(flow: Flow[Any, Any]) -> frozenset[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import logging
+import sqlite3
 import uuid
 from collections.abc import AsyncIterator
 from datetime import date
@@ -336,3 +337,13 @@ async def test_responses_and_the_access_log_carry_the_id_of_the_trace(caplog) ->
         assert reply.body in caplog.text
         parent = {"traceparent": f"00-{'a' * 32}-{'b' * 16}-01"}
         assert (await send("POST /none", headers=parent)).headers["X-Trace-Id"] == "a" * 32
+
+
+def test_a_parameter_that_no_request_can_fill_is_reported_at_the_start(caplog) -> None:
+    def count(db: sqlite3.Connection) -> int:
+        return 0
+
+    with pytest.raises(ConfigError, match="'db'"):
+        HttpServer(flows={"POST /count": count})
+    HttpServer(flows=[count])
+    assert "no request can fill the parameter 'db'" in caplog.text

@@ -1,4 +1,4 @@
-"""What a blank cell of a CSV file means to the field of its column."""
+"""The defaults of fields and parameters, for a blank cell of a CSV file and for no input."""
 
 import json
 
@@ -46,3 +46,10 @@ def test_a_blank_cell_is_text_or_none_or_the_default_as_its_type_allows(tmp_path
 def test_a_blank_cell_without_a_default_is_reported_as_it_is(tmp_path, name):
     ended = run(tmp_path, name, ",tea,,\n")
     assert (ended.exit_code, "price" in ended.stderr, "got ''" in ended.stderr) == (2, True, True)
+
+
+def test_without_input_a_field_gives_its_default(tmp_path):
+    source = "from pydantic import Field\nfrom holon_actors import flow\n"
+    file = tmp_path / "field_default.py"
+    file.write_text(f"{source}@flow\ndef limit(n: int = Field(10, le=100)): return n\n")
+    assert runner().invoke(cli, ["run", str(file)]).stdout.strip() == "10"
