@@ -117,6 +117,7 @@ class BatchDone:
     took_s: float | None = None
     log: list[LogLine] | None = None  # of the tasks since the last message
     kept: str = ""  # the key of results that stay at the worker
+    waited_s: float = 0.0  # the part of `took_s` in which nothing was done for the batch
 
 
 @message(name="holon.work.BatchCrashed")

@@ -50,9 +50,13 @@ class Part:
 
     results: list[Any]
     error: Exception | None = None  # of the input after those
+    seconds: float | None = field(
+        default=None, compare=False
+    )  # that the flow ran, if all went well
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Part, (self.results, None if self.error is None else SentError(self.error))
+        error = None if self.error is None else SentError(self.error)
+        return Part, (self.results, error, self.seconds)
 
 
 def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flow[Any, Any]:
@@ -75,7 +79,8 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
     def run(batch: Any) -> Part:  # a hint of its type would be checked each time
         call = apply or served.apply
         results: list[Any] = []
-        ends = batch.clock() + batch.seconds
+        began = batch.clock()
+        ends = began + batch.seconds
         origins = batch.origins
         for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             if origins is not None:
@@ -88,7 +93,7 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
                 return Part(results, error)
             if batch.stopped or batch.clock() > ends:
                 break
-        return Part(results)
+        return Part(results, seconds=batch.clock() - began)
 
     return run
 
@@ -103,7 +108,8 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
 
     async def run(batch: Any) -> Part:
         results: list[Any] = []
-        ends = batch.clock() + batch.seconds
+        began = batch.clock()
+        ends = began + batch.seconds
         for start in range(0, len(batch.inputs), width):
             if width == 1:
                 parts = [await one(batch.inputs[start])]
@@ -119,6 +125,6 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
                 results += part.results
             if batch.stopped or batch.clock() > ends:
                 break
-        return Part(results)
+        return Part(results, seconds=batch.clock() - began)
 
     return run

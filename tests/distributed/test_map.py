@@ -13,6 +13,7 @@ import pytest
 from holon_actors import flow
 from holon_actors.distributed import Coordinator
 from holon_actors.distributed.client.client import CoordinatorClient
+from holon_actors.serving import FlowServer
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster
 from tests.support.soak import SOAK
@@ -214,3 +215,22 @@ def test_only_so_many_large_items_are_on_their_way() -> None:
 async def aislice(values: Any, most: int) -> AsyncIterator[Any]:
     for _ in islice(count(), most):
         yield await anext(values)
+
+
+def test_batches_stay_large_on_a_worker_at_which_each_of_them_waits(monkeypatch) -> None:
+    begin, sizes = FlowServer.begin, []
+
+    def begin_late(server, call, answered):
+        sizes.append(len(call.input.inputs))
+        asyncio.get_running_loop().call_later(0.1, begin, server, call, answered)
+
+    @flow
+    async def same(number: int) -> int:
+        return number
+
+    async def scenario(_sim, coordinator):
+        assert [each async for each in coordinator.map(same, range(5_000))] == list(range(5_000))
+
+    monkeypatch.setattr(FlowServer, "begin", begin_late)
+    run_cluster(scenario, [same])
+    assert max(sizes) > 100

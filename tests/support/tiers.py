@@ -201,3 +201,22 @@ def pytest_runtest_call(item: pytest.Function) -> Generator[None, Any, Any]:
         uses = " and ".join(sorted(used))
         pytest.fail(f"this test {uses}: mark it with @pytest.mark.system", pytrace=False)
     return result
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Keep the tests of one Dask or Ray cluster together in a random order: each change between
+    them starts a cluster.
+    """
+    items = session.items
+    places = [at for at, item in enumerate(items) if "cluster" in _module_parameters(item)]
+    shuffled = [items[at] for at in places]
+    kinds = list(dict.fromkeys(_module_parameters(item)["cluster"] for item in shuffled))
+    shuffled.sort(key=lambda item: kinds.index(_module_parameters(item)["cluster"]))
+    for at, item in zip(places, shuffled, strict=True):
+        items[at] = item
+
+
+def _module_parameters(item: pytest.Item) -> dict[str, Any]:
+    is_backend = item.path.name == "test_backends.py" and hasattr(item, "callspec")
+    return item.callspec.params if is_backend else {}

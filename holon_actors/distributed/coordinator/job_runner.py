@@ -318,7 +318,9 @@ class JobRunner:
             return
         job = self.jobs[lease.job.plan.id]
         self._note_times(job, lease, done)
-        fresh = self._scheduler.on_done(done.lease, done.start, done.stop, done.took_s)
+        # Waits at a busy worker do not grow with a batch. Counted, they would keep batches at one.
+        took_s = None if done.took_s is None else max(0.0, done.took_s - done.waited_s)
+        fresh = self._scheduler.on_done(done.lease, done.start, done.stop, took_s)
         if fresh:
             worker = lease.worker.name if done.kept else ""
             parts = (done.start, done.stop, fresh, done.results, done.kept, worker)

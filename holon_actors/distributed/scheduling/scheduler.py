@@ -279,7 +279,7 @@ class Scheduler:
 
     def on_done(self, number: int, start: int, stop: int, took_s: float | None) -> list[Span]:
         """Take in that a worker has done tasks. Returns those that nobody had done before.
-        `took_s` tells how long the worker had the whole batch, and comes with its last tasks.
+        `took_s` tells how long the whole batch kept the worker busy, and comes with its last tasks.
         """
         lease = self.leases.get(number)
         if lease is None:

@@ -52,6 +52,8 @@ class BatchRunner:
         self._slice_stop = message.start  # the end of the one that runs
         self._next = message.start  # the first task that has no result
         self._began = clock()
+        self._called_at = self._began
+        self._waited_s = 0.0  # for a slot, a thread or the event loop
         self._one_by_one = server.retries
         self._batch: Batch | None = None
         self._execution: Execution[Any] | None = None
@@ -93,6 +95,7 @@ class BatchRunner:
         first = self._next - self._message.start
         items = self._items[first : first + 1] if self._one_by_one else self._items[first:]
         self._batch = Batch(items, self._clock, raises=self._server.retries)
+        self._called_at = self._clock()
         self._call(self._batch)
 
     def _call(self, value: Any) -> None:
@@ -159,6 +162,8 @@ class BatchRunner:
     def _end_part(self, part: Part) -> None:
         """Send results, in several messages if they are large."""
         error, left = part.error, len(part.results)
+        if part.seconds is not None and not self._one_by_one:
+            self._waited_s += max(0.0, self._clock() - self._called_at - part.seconds)
         try:
             for packed, count in pack_parts(part.results):
                 left -= count
@@ -177,9 +182,8 @@ class BatchRunner:
         took_s = self._clock() - self._began if is_last else None
         described = None if error is None else describe(error)
         lines = self._log.take()
-        self._send(
-            BatchDone(self._message.lease, self._next, stop, results, described, took_s, lines)
-        )
+        facts = self._message.lease, self._next, stop, results, described, took_s, lines
+        self._send(BatchDone(*facts, waited_s=self._waited_s))
 
 
 def _plain(value: Any) -> Any:
