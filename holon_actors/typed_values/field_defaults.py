@@ -6,15 +6,12 @@ FastAPI's `Query(...)` and `Body(...)` are of the same class.
 
 from __future__ import annotations
 
-import logging
 import sys
 from collections.abc import Callable, Sequence
 from inspect import Parameter, Signature, signature
 from typing import Annotated, Any
 
 __all__ = ["field_defaults", "with_constraints", "with_field_defaults", "with_real_defaults"]
-
-_log = logging.getLogger("holon_actors")
 
 
 def field_defaults(function: Callable[..., Any]) -> dict[str, Any]:
@@ -63,9 +60,12 @@ def with_field_defaults(
     call: Callable[..., Any], fields: dict[str, Any], positional: Sequence[str]
 ) -> Callable[..., Any]:
     """Return `call` as a function that passes the real default for each field that is left out."""
+    import logging  # noqa: PLC0415  # slow to import, and few flows get here
+
     for name, field in fields.items():
         if field.validation_alias not in (None, name):
-            _log.warning("parameter %r is passed by its own name: its alias has no effect", name)
+            text = "parameter %r is passed by its own name: its alias has no effect"
+            logging.getLogger("holon_actors").warning(text, name)
 
     def filled(*args: Any, **kwargs: Any) -> Any:
         for name, field in fields.items():

@@ -107,12 +107,9 @@ class ResultFitting:
         if type(value) is not list and (rows := labelled(value, "$")) is not None:
             value = rows
         if not _has_items(value):  # one record in place of a list has no further fields either
-            items = (
-                self.innermost(schema.get("items_schema", ANY))
-                if schema["type"] == "list"
-                else schema
-            )
-            return self._fit(items, value) if items["type"] in _RECORDS else MISFIT
+            is_list = schema["type"] == "list"
+            one = self.innermost(schema.get("items_schema", ANY)) if is_list else schema
+            return self._fit(one, value) if one["type"] in _RECORDS else MISFIT
         if isinstance(value, set | frozenset):
             value = in_order(value)
         schemas = item_schemas(schema, len(value))

@@ -232,7 +232,9 @@ def _is_unsendable(hint: Any) -> bool:
     schema = None if hint is Any else core_schema_of(hint)
     if schema is None or schema["type"] != "is-instance" or reader_of(schema["cls"]):
         return False
-    return not any(isinstance(each, schema["cls"]) for each in ("", b"", 0, 0.0, [], {}))
+    return not any(
+        isinstance(each(), schema["cls"]) for each in (str, bytes, int, float, list, dict)
+    )
 
 
 def _settings_of(flow: Flow[Any, Any]) -> frozenset[str]:
