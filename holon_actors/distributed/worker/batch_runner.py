@@ -60,6 +60,7 @@ class BatchRunner:
 
     def begin(self) -> None:
         """Run the batch."""
+        self._waited_s = self._clock() - self._began
         message = self._message
         try:
             parts = [unpack(each.value)[each.first : each.last] for each in message.input]
