@@ -24,6 +24,9 @@ settings.register_profile(
 )
 settings.load_profile("holon")
 
+# Tests fork after others have used gRPC. Its handlers could block a child that never calls it.
+os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+
 
 def pytest_configure() -> None:
     """Programs that were started in the background ignore interrupts, and so would those that the

@@ -104,7 +104,7 @@ async def test_one_slow_reader_does_not_hold_up_the_others(make):
     for n in range(100):
         await send_all(server, to[b"quick"], [b"%d" % n])
     await quick.wait_frames(100)
-    assert to[b"slow"] not in server.drained_channels
+    assert not slow.frames
     slow_driver._loop.add_reader(slow_driver._fd, slow_driver._wake)
     slow_driver.wake_later()
     await server.wait_until(lambda: to[b"slow"] in server.drained_channels)
