@@ -49,6 +49,7 @@ class HealthServer:
         self._ready = ready
         self._metrics = metrics
         self._loop = asyncio.get_running_loop()
+        self._asking: set[asyncio.Future[Any]] = set()  # the loop holds tasks only weakly
         outer = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -110,6 +111,8 @@ class HealthServer:
             value = ask()
             if isinstance(value, Awaitable):
                 asking = asyncio.ensure_future(value)
+                self._asking.add(asking)
+                asking.add_done_callback(self._asking.discard)
                 asking.add_done_callback(
                     lambda _: end(None if asking.cancelled() else asking.result())
                 )

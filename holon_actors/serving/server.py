@@ -144,7 +144,7 @@ class FlowServer:
         return answer
 
     def detach(self, call: Call) -> asyncio.Task[Answer]:
-        """Answer a call in a task of the server, which goes on if the caller leaves. Under an
+        """Answer a call in a task of the server, which continues after a disconnect. Under an
         idempotency key, the caller's retry then gets the result.
         """
         task = asyncio.get_running_loop().create_task(self.answer(call))
