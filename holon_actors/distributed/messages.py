@@ -12,26 +12,36 @@ from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import LogLine
 
 __all__ = [
+    "PROTOCOL",
     "AddInput",
     "BatchCrashed",
     "BatchDone",
+    "BatchLogged",
     "BatchRefused",
     "CancelBatch",
     "CancelJob",
     "ClientHello",
     "CoordinatorAddresses",
     "Enlist",
+    "FlowFacts",
     "FollowJob",
     "InputPiece",
     "JobEnded",
     "JobOpened",
+    "JobWarning",
     "Leading",
     "OpenJob",
+    "RecallBatch",
     "Results",
     "RunBatch",
+    "SlotsChanged",
     "WorkerLeaving",
     "WorkerReady",
 ]
+
+# What a peer understands; 0 is 0.1.0. With 1 came `RecallBatch`, `BatchLogged`, `SlotsChanged`,
+# `JobWarning`, batches that are returned, labels and compositions.
+PROTOCOL = 1
 
 # --- between a coordinator and its workers ---
 
@@ -46,14 +56,29 @@ class Enlist:
     epoch: int
 
 
+@message(name="holon.work.FlowFacts")
+class FlowFacts:
+    """The code that a worker or a client has under the name of a flow."""
+
+    name: str
+    version: str | None
+    fingerprint: str
+    module: str
+    requires: list[str] | None = None
+
+
 @message(name="holon.work.WorkerReady")
 class WorkerReady:
-    """A worker takes tasks from now on, or serves other flows than before."""
+    """A worker takes tasks from now on, or has other flows or slots than before."""
 
     name: str
     slots: int  # batches at a time
     flows: list[list[Any]]  # name, version, and whether a task may run twice
     release: str = ""  # of Holon
+    protocol: int = 0  # see `PROTOCOL`
+    labels: list[str] | None = None
+    code: list[FlowFacts] | None = None  # also of the flows whose labels the worker lacks
+    ahead: int = 0  # batches that may wait for each slot; 0 for one
 
 
 @message(name="holon.work.WorkerLeaving")
@@ -96,6 +121,33 @@ class RunBatch:
     code: Any = None  # a `FlowCode`, for a backend
     baggage: str = ""
     caller: str | None = None
+    protocol: int = 0
+    composition: Packed | None = None  # of the worker's flows, to run in place of `flow`
+    requires: list[str] | None = None
+    depth: int = 0
+
+
+@message(name="holon.work.RecallBatch")
+class RecallBatch:
+    """Another worker could begin a batch now. Answered with `BatchRefused` unless it has begun."""
+
+    lease: int
+
+
+@message(name="holon.work.BatchLogged")
+class BatchLogged:
+    """Lines that the tasks of a batch have logged or printed."""
+
+    lease: int
+    log: list[LogLine]
+
+
+@message(name="holon.work.SlotsChanged")
+class SlotsChanged:
+    """A worker's slots are not used as its batches suggest."""
+
+    blocked: int  # slots that no batch has, such as those of cancelled threads that still run
+    waiting: int  # batches that have no slot while they wait for other jobs or services
 
 
 @message(name="holon.work.CancelBatch")
@@ -118,6 +170,7 @@ class BatchDone:
     log: list[LogLine] | None = None  # of the tasks since the last message
     kept: str = ""  # the key of results that stay at the worker
     waited_s: float = 0.0  # the part of `took_s` in which nothing was done for the batch
+    returned: bool = False  # the tasks from `stop` have not begun, and are given back
 
 
 @message(name="holon.work.BatchCrashed")
@@ -170,6 +223,15 @@ class OpenJob:
     seen: bool = False
     baggage: str = ""
     caller: str | None = None  # the identity; nodes trust their link peers
+    protocol: int = 0
+    composition: Packed | None = None  # then `flow` only describes it
+    leaves: list[tuple[str, str | None]] | None = None  # the flows that it is made of
+    requires: list[str] | None = None  # labels
+    own_code: list[FlowFacts] | None = None  # the client's
+    ordered: bool = False  # the tasks before a failed one are finished
+    each: bool = False  # the result is a list, with one for each task
+    wait_for_workers_s: float | None = None
+    depth: int = 0  # of jobs whose tasks wait for this one
 
     def overdue(self) -> str:
         """Return the text for `JobTimeout`."""
@@ -197,6 +259,16 @@ class JobOpened:
     job: str
     opened: OpenJob | None = None
     total: int | None = None
+    slots: int = 0  # of the workers that can run it
+    is_followed: bool = False  # the results follow without a `FollowJob`
+
+
+@message(name="holon.work.JobWarning")
+class JobWarning:
+    """Something that the user of a job should know."""
+
+    job: str
+    text: str
 
 
 @message(name="holon.work.ClientHello")
@@ -211,6 +283,7 @@ class Leading:
     """This coordinator leads. Of several that say so the one with the highest epoch is right."""
 
     epoch: int
+    protocol: int = 0
 
 
 @message(name="holon.work.CoordinatorAddresses")
@@ -249,6 +322,7 @@ class Results:
     # How many tasks the coordinator would like to have at hand, so that no worker waits for input.
     wanted: int = 0
     is_kept: bool = False  # at the worker, see `ReadKept`
+    slots: int = 0  # as in `JobOpened`
 
 
 @message(name="holon.work.JobEnded")

@@ -12,7 +12,6 @@ import math
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import Channel, TransportError
-from holon_transports.codec import Limits
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
@@ -28,12 +27,13 @@ from holon_actors.actors.remote.endpoints import (
     reachable,
     scheme_of,
 )
+from holon_actors.actors.remote.flow_control import MESSAGE_LIMITS
 from holon_actors.actors.remote.inbound import Inbound
 from holon_actors.actors.remote.link import Link
 from holon_actors.actors.remote.link_log import LinkLog
 from holon_actors.actors.remote.link_table import LinkTable
 from holon_actors.actors.remote.packet_receiver import PacketReceiver
-from holon_actors.actors.remote.packets import BAGGAGE, SEND_AHEAD, TRACES, Greeting
+from holon_actors.actors.remote.packets import CAPABILITIES, Greeting
 from holon_actors.actors.remote.peer import Peer
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings
@@ -51,7 +51,7 @@ class Node:
     def __init__(self, system: ActorSystem, settings: LinkSettings, incarnation: int) -> None:
         self.system = system
         self.settings = settings
-        self.limits = Limits(buffers_max=900, buffer_max=256 * 1024 * 1024)
+        self.limits = MESSAGE_LIMITS
         self.incarnation = incarnation
         self.addresses = AddressResolver(self)
         self._clock = system._dispatcher.clock
@@ -163,7 +163,7 @@ class Node:
             heartbeat_ms=max(1, round(self.settings.heartbeat_s * 1000)),
             expected=expected,
             dialled_endpoint=link.endpoint,
-            capabilities=(SEND_AHEAD, TRACES, BAGGAGE),
+            capabilities=CAPABILITIES,
         )
         session = Session(nonce, greeting, self.settings, rng.random, now)
         conversation = Conversation(self, link, session)

@@ -21,6 +21,7 @@ __all__ = [
     "ACK",
     "BAGGAGE",
     "BYE",
+    "CAPABILITIES",
     "DATA",
     "DATAGRAM",
     "GONE",
@@ -45,6 +46,7 @@ PROTOCOL: Final = 3
 SEND_AHEAD: Final = "send-ahead"  # see `send_pipeline`; also FLUSH
 TRACES: Final = "traces"  # TRACED
 BAGGAGE: Final = "baggage"  # in TRACED
+CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE)  # of this release
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until it is answered
