@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -29,7 +29,13 @@ class _Found:
 class BackendActor(Actor):
     """Has an actor for each worker of the cluster, and tells the coordinator why there is none."""
 
-    def __init__(self, cluster: Cluster, coordinator: ActorRef[Any]) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        coordinator: ActorRef[Any],
+        demand: Callable[[], Mapping[frozenset[str], int]] = dict,
+    ) -> None:
+        self._demand = demand
         self._cluster = cluster
         self._coordinator = coordinator
         self._shared = SharedValues(cluster)
