@@ -276,6 +276,18 @@ class ActorSystem(SystemBase):
             endpoint, self.ask_timeout if timeout is None else timeout
         )
 
+    def is_busy(self, ref: ActorRef[Any]) -> bool:
+        """Return whether the node of an actor is busy: it is silent, but its connection is intact,
+        as when it holds the GIL or blocks its event loop. Messages to it wait until it responds.
+        False for a local actor, and without a link. See also the events `LinkBusy` and
+        `LinkResponsive`.
+        """
+        node = self._node
+        if node is None or not node.busy_peers:
+            return False
+        endpoint = ref.address.endpoint
+        return endpoint is not None and node.is_busy(endpoint)
+
     async def shutdown(self, timeout: float = 10.0) -> ShutdownReport:
         """Stop all actors, children before their parents, and wait for them.
 

@@ -30,7 +30,9 @@ __all__ = [
     "EventStream",
     "Events",
     "LateAnswer",
+    "LinkBusy",
     "LinkDown",
+    "LinkResponsive",
     "LinkUp",
     "MailboxHighWater",
     "Subscription",
@@ -168,6 +170,27 @@ class LinkDown(ActorEvent):
     incarnation: int
     reason: str
     unacknowledged: int
+
+
+@wire_named("holon_actors.actors.events.LinkBusy")
+@dataclass(frozen=True, slots=True)
+class LinkBusy(ActorEvent):
+    """Another node is silent, but its connection is intact: it holds the GIL, or blocks its event
+    loop. The link stays up, and messages wait. `LinkResponsive` or `LinkDown` follows.
+    """
+
+    node: str
+    incarnation: int
+
+
+@wire_named("holon_actors.actors.events.LinkResponsive")
+@dataclass(frozen=True, slots=True)
+class LinkResponsive(ActorEvent):
+    """A node that was busy responds again, after a silence of `silent_s` seconds."""
+
+    node: str
+    incarnation: int
+    silent_s: float
 
 
 Listener: TypeAlias = "Callable[[Any], object] | ActorRef[Any]"

@@ -68,6 +68,7 @@ class Node:
         self._flushed: asyncio.Future[None] | None = None
         self._sweep_at = 0.0  # when expired asks are removed next
         self._closed = False
+        self.busy_peers: set[Conversation] = set()  # those that were reported as busy
 
     # --- other systems ---
 
@@ -109,6 +110,10 @@ class Node:
             return -math.inf
         now = self._clock()
         return now - conversation.session.silent_s(now)
+
+    def is_busy(self, endpoint: str) -> bool:
+        """Return whether the node at an endpoint is silent while its connection is intact."""
+        return self.known(endpoint) in self.busy_peers
 
     def hang_up(self, endpoint: str, reason: str) -> None:
         """End the session with the node at an endpoint, if there is one, as if the link was
