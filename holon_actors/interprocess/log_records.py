@@ -6,6 +6,8 @@ threads and of forked processes cannot mix, and what was sent before a process d
 In the process, the records are taken above the root logger. The root logger has no handler there,
 so `logging.basicConfig` works as in any program. If the program sets up handlers in the process, it
 keeps them: the same loggers of the main process then do not handle the record a second time.
+
+What a task of a job prints takes the same way. It has the number of its request, as its records do.
 """
 
 from __future__ import annotations
@@ -20,6 +22,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
+
+from holon_actors.interprocess.task_output import Output, PrintCapture, current_output
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, and worker processes import this module
@@ -90,6 +94,7 @@ class LogSender(logging.Handler):
         self.sent = 0
         self._link = link
         self._numbers = itertools.count()
+        self._prints: PrintCapture | None = None
         self._levels = Levels(0, {"": (logging.WARNING, False)})
         self._top = logging.Logger("above the root logger")  # noqa: LOG001  # no child of the root
         self._top.addHandler(self)
@@ -100,11 +105,25 @@ class LogSender(logging.Handler):
 
     def handle(self, record: logging.LogRecord) -> bool:
         """Send a record. Needs no lock, and no other handler waits for it."""
+        output = current_output.get()
+        request = output.request if isinstance(output, _SentOutput) else 0
         try:
-            data = pickle.dumps((*_fields(record), self._written(record)))
+            data = pickle.dumps((request, "log", (*_fields(record), self._written(record))))
         except Exception:  # noqa: BLE001  # as in any handler: the message may not fit its arguments
             self.handleError(record)
             return False
+        self.send(data)
+        return True
+
+    def output_of(self, request: int) -> Output:
+        """Return the `current_output` for the request with this number."""
+        if self._prints is None:
+            self._prints = PrintCapture()
+            self._prints.install()
+        return _SentOutput(self, request)
+
+    def send(self, data: bytes) -> None:
+        """Send a pickled record, or printed text."""
         parts = range(0, len(data), _PART_BYTES)
         number = os.getpid() << 32 | next(self._numbers) & 0xFFFFFFFF
         self.sent += 1
@@ -114,7 +133,6 @@ class LogSender(logging.Handler):
                 self._link.send(head + data[begin : begin + _PART_BYTES])
         except OSError:
             pass  # the main process has ended, or the program has closed all files
-        return True
 
     def _written(self, record: logging.LogRecord) -> list[str]:
         """Return the loggers whose handlers in this process have had the record."""
@@ -151,6 +169,23 @@ class LogSender(logging.Handler):
             for name, level in before.items():
                 if logging.getLogger(name).level != level:
                     _set_level(name, names[name])
+
+
+class _SentOutput:
+    """The output of one request, for the `Output` that the main process has for it."""
+
+    __slots__ = ("_sender", "request")
+
+    def __init__(self, sender: LogSender, request: int) -> None:
+        self._sender = sender
+        self.request = request
+
+    def write(self, stream: str, writer: int, text: str | None) -> None:
+        plain = None if text is None else str(text)
+        self._sender.send(pickle.dumps((self.request, "print", (stream, writer, plain))))
+
+    def log(self, record: logging.LogRecord) -> None:
+        self._sender.handle(record)
 
 
 def _configure_if_asked(configure: Callable[..., None], **settings: Any) -> None:
@@ -211,7 +246,17 @@ class LogReceiver:
         self.other_end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER_BYTES)
         self._link.setblocking(False)
         self._incomplete: dict[int, dict[int, bytes]] = {}
+        self._request = 0
+        self._output: Output | None = None
         loop.add_reader(self._link, self.receive, _TURN_MAX)
+
+    def direct_to(self, output: Output | None) -> int:
+        """Pass the output of the next request to `output`. Returns the number for
+        `LogSender.output_of`, or 0 without an output.
+        """
+        self._request += 1
+        self._output = output
+        return 0 if output is None else self._request
 
     def receive(self, most: int = _QUEUE_MAX) -> None:
         """Handle the records that have arrived."""
@@ -222,11 +267,28 @@ class LogReceiver:
                 return
             record = self._whole(data)
             if record is not None:
+                token = current_output.set(None)  # that of whoever has started the process
                 try:
-                    _handle(record)
+                    self._handle(record)
                 except Exception as error:  # noqa: BLE001  # of a filter or handler of the program
                     text = "a log record of another process could not be handled"
                     self._loop.call_exception_handler({"message": text, "exception": error})
+                finally:
+                    current_output.reset(token)
+
+    def _handle(self, data: bytes) -> None:
+        try:
+            request, kind, content = pickle.loads(data)  # noqa: S301  # of a process of this program
+            record = None if kind == "print" else _rebuilt(*content[:2])
+        except Exception:  # noqa: BLE001  # a flow has written garbage to the socket
+            return
+        output = self._output if request == self._request else None
+        if record is not None:
+            _pass_to_loggers(record, content[2])
+            if output is not None:
+                output.log(record)
+        elif output is not None:
+            output.write(*content)
 
     def close(self) -> None:
         """Handle the last records and close the socket."""
@@ -256,20 +318,20 @@ class LogReceiver:
         return None
 
 
-def _handle(data: bytes) -> None:
-    try:
-        fields, others, written = pickle.loads(data)  # noqa: S301  # of a process of this program
-        record = logging.makeLogRecord({})
-        start = record.created - record.relativeCreated / 1000
-        fields["relativeCreated"] = (fields["created"] - start) * 1000
-        vars(record).update(fields)
-    except Exception:  # noqa: BLE001  # a flow has written garbage to the socket
-        return
+def _rebuilt(fields: dict[str, Any], others: dict[str, tuple[bytes, str]]) -> logging.LogRecord:
+    record = logging.makeLogRecord({})
+    start = record.created - record.relativeCreated / 1000
+    fields["relativeCreated"] = (fields["created"] - start) * 1000
+    vars(record).update(fields)
     for name, (pickled, text) in others.items():
         try:
-            setattr(record, name, pickle.loads(pickled))  # noqa: S301  # as above
+            setattr(record, name, pickle.loads(pickled))  # noqa: S301  # see processes.py
         except Exception:  # noqa: BLE001  # its class may exist only in the other process
             setattr(record, name, text)
+    return record
+
+
+def _pass_to_loggers(record: logging.LogRecord, written: list[str]) -> None:
     logger = logging.getLogger(record.name)
     if logger.isEnabledFor(record.levelno):  # the other process may not have the present levels
         if written:

@@ -39,6 +39,7 @@ class WorkerRequest(NamedTuple):
     caller: str | None = None  # the identity
     overrides: tuple[tuple[Any, ...], ...] = ()  # of resources; see `_worker_resources`
     origin: tuple[Any, ...] | None = None  # the fields of an `Origin`
+    output: int = 0  # see `LogReceiver.direct_to`
 
 
 CLOSE = WorkerRequest(0, None, None, None, None, None, 1, False, None, None, action="close")

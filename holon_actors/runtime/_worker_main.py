@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.interprocess.error_parts import error_text, pack_error, type_name
 from holon_actors.interprocess.log_records import Levels, LogSender
 from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
+from holon_actors.interprocess.task_output import current_output
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest, pack, unpack
 from holon_actors.util.interrupts import EXITS
 
@@ -180,6 +181,8 @@ class _Worker:
         return flow
 
     def _run(self, flow: Any, value: Any, request: WorkerRequest, spans: list[Any]) -> Any:
+        if request.output:
+            current_output.set(self._logs.output_of(request.output))
         if request.action == "prepare":
             assert self._resources is not None
             return self._resources.open_for(flow)

@@ -22,6 +22,7 @@ from holon_transports import Buffer
 
 from holon_actors.interprocess.log_records import LevelWatch, LogReceiver
 from holon_actors.interprocess.processes import FrameReader, framed, import_path
+from holon_actors.interprocess.task_output import Output
 from holon_actors.runtime._end_watch import EndWatch
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError
@@ -123,6 +124,10 @@ class WorkerProcess:
         except asyncio.CancelledError:
             self.kill()
             raise
+
+    def direct_output_to(self, output: Output | None) -> int:
+        """Pass what the next request prints and logs to `output`. Returns its field `output`."""
+        return self._logs.direct_to(output)
 
     async def call(self, request: WorkerRequest) -> WorkerReply:
         """Send a request and wait for the reply. Raises `WorkerDied`, also if the reply is

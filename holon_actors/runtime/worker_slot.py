@@ -22,6 +22,7 @@ from holon_actors.flows.running import NO_ORIGIN, current_caller, current_origin
 from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
 from holon_actors.interprocess.module_places import with_places
+from holon_actors.interprocess.task_output import current_output
 from holon_actors.runtime._main_script import ADVICE, dumps_value
 from holon_actors.runtime._worker_codec import (
     CLOSE,
@@ -190,6 +191,7 @@ class WorkerSlot:
             caller=execution.context.get(current_caller),
             overrides=packed_overrides(),
             origin=_pack_origin(execution),
+            output=worker.direct_output_to(execution.context.get(current_output)),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:

@@ -95,4 +95,4 @@ def command(
         return Announcement(f"accepting jobs at {address}", {"address": address})
 
     with naming_key_options():
-        serve(make, ServingOptions.of(options), describe)
+        serve(make, ServingOptions.of(options), describe, uvloop=True)

@@ -85,4 +85,4 @@ def command(
         )
 
     with naming_key_options():
-        serve(make, ServingOptions.of(options), describe)
+        serve(make, ServingOptions.of(options), describe, uvloop=True)

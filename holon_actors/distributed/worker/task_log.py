@@ -1,67 +1,219 @@
-"""Keeps what tasks log, for the client of their job.
+"""Keeps what tasks log and print, for the log of their job.
 
-Whatever a task calls runs in a copy of its context, on threads too. So a context variable tells
-whose lines they are. Tasks with `isolation="process"` log in their process, and are not heard here.
+Records are taken above the root logger, so the program's own logging works as without a worker:
+`logging.basicConfig` has its effect, and warnings reach stderr if there is no handler.
 """
 
 from __future__ import annotations
 
 import logging
+import os
+import time
 from collections import deque
-from collections.abc import Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Callable
+from dataclasses import dataclass
+from threading import Lock, RLock
 
 from holon_actors.distributed.reports import LogLine
+from holon_actors.interprocess.task_output import PrintCapture, current_output
 
 __all__ = ["LogCapture", "TaskLog"]
 
-_LINES = 50  # of a batch, the last ones
-_TEXT = 2_000  # characters of a line
+_LINES = 500  # that wait to be taken; the last ones are kept
+_TEXT = 4_000  # characters of a line
+_OWN = "holon_actors"
 
-_current: ContextVar[TaskLog | None] = ContextVar("task_log", default=None)
+_installing = Lock()  # the loggers belong to the process
 
 
 class TaskLog:
-    """The last lines of a batch. Made for a worker's `LogCapture`."""
+    """The lines of a batch that have not been taken. Made for a worker's `LogCapture`.
 
-    __slots__ = ("_capture", "_lines")
+    `changed` is called, in any thread, when there is something to take again.
+    """
 
-    def __init__(self, capture: LogCapture) -> None:
+    __slots__ = ("_buffer", "_capture", "_changed")
+
+    def __init__(self, capture: LogCapture, changed: Callable[[], None] | None = None) -> None:
         self._capture = capture
-        self._lines: deque[LogLine] | None = None  # most batches log nothing
+        self._changed = changed
+        self._buffer: _Buffer | None = None  # most batches log nothing
 
-    @contextmanager
-    def active(self) -> Iterator[None]:
-        """Take what is logged by whatever begins in this block."""
-        token = _current.set(self)
-        try:
-            yield
-        finally:
-            _current.reset(token)
+    def active(self) -> _Active:
+        """Return a context manager. The log gets the lines of whatever starts in its block."""
+        return _Active(self)
 
-    def add(self, capture: LogCapture, record: logging.LogRecord) -> None:
-        """Keep a line, if this worker's handler has seen it: others may be in the process."""
-        if capture is not self._capture:
-            return
-        if self._lines is None:
-            self._lines = deque(maxlen=_LINES)
-        text = capture.format(record)[:_TEXT]
-        self._lines.append(LogLine(record.created, record.levelname, record.name, text))
+    def take(self, *, live: bool = False) -> list[LogLine] | None:
+        """Remove and return the lines, or None if there are none. If some were dropped, the first
+        line says how many.
 
-    def take(self) -> list[LogLine] | None:
-        """Remove and return the lines, or None if there are none."""
-        lines, self._lines = self._lines, None
-        return None if lines is None else list(lines)
+        `live` means that tasks are still running. Printed text without a newline then stays, unless
+        it was flushed: a `print` may be halfway through its arguments.
+        """
+        if self._buffer is None:
+            return None
+        with self._capture.buffers_lock:
+            return self._buffer.take(live=live) or None
+
+    def log(self, record: logging.LogRecord) -> None:
+        """Keep a record. Holon's notes on its own work are not about the task."""
+        if record.levelno >= logging.WARNING or record.name.partition(".")[0] != _OWN:
+            text = _shortened(self._capture.format(record))
+            line = LogLine(record.created, record.levelname, record.name, text)
+            self._update(lambda buffer: buffer.add(line))
+
+    def write(self, stream: str, writer: int, text: str | None) -> None:
+        """Keep text that a thread has printed. None stands for a flush."""
+        if text is not None:
+            self._update(lambda buffer: buffer.write((stream, writer), text, time.time()))
+        elif self._buffer is not None:
+            self._update(lambda buffer: buffer.flush((stream, writer)))
+
+    def _update(self, change: Callable[[_Buffer], None]) -> None:
+        if os.getpid() != self._capture.pid:
+            return  # the task has forked, and the lock may be held for ever
+        with self._capture.buffers_lock:
+            buffer = self._buffer = self._buffer or _Buffer()
+            had_news = buffer.has_news
+            change(buffer)
+            is_first = buffer.has_news and not had_news
+        if is_first and self._changed is not None:
+            self._changed()
+
+
+class _Active:
+    __slots__ = ("_log", "_token")
+
+    def __init__(self, log: TaskLog) -> None:
+        self._log = log
+
+    def __enter__(self) -> None:
+        self._token = current_output.set(self._log)
+
+    def __exit__(self, kind: object, error: object, trace: object) -> None:
+        current_output.reset(self._token)
+
+
+@dataclass(slots=True)
+class _OpenLine:
+    """Printed text that has no newline yet."""
+
+    at: float
+    text: str = ""
+    is_flushed: bool = False
+    was_taken: bool = False  # its beginning
+
+
+class _Buffer:
+    """Cuts printed text into lines, and keeps the last lines."""
+
+    def __init__(self) -> None:
+        self.has_news = False
+        self._lines: deque[LogLine] = deque(maxlen=_LINES)
+        self._dropped = 0
+        self._open: dict[tuple[str, int], _OpenLine] = {}  # by stream and thread
+
+    def add(self, line: LogLine) -> None:
+        self._dropped += len(self._lines) == _LINES
+        self._lines.append(line)
+        self.has_news = True
+
+    def write(self, source: tuple[str, int], text: str, now: float) -> None:
+        *ended, rest = text.split("\n")
+        for part in ended:
+            line = self._open.pop(source, None) or _OpenLine(now)
+            line.text += part
+            if line.text or not line.was_taken:
+                self._add_printed(source, line)
+        if rest:
+            line = self._open.setdefault(source, _OpenLine(now))
+            line.at, line.text, line.is_flushed = now, _visible(line.text + rest), False
+
+    def flush(self, source: tuple[str, int]) -> None:
+        line = self._open.get(source)
+        if line is not None and line.text:
+            line.is_flushed = self.has_news = True
+
+    def take(self, *, live: bool) -> list[LogLine]:
+        for source, line in list(self._open.items()):
+            if line.text and (line.is_flushed or not live):
+                self._add_printed(source, line)
+                line.text, line.was_taken = "", True
+        lines = list(self._lines)
+        if self._dropped:
+            text = f"lines dropped because tasks wrote them too quickly: {self._dropped:,}"
+            lines.insert(0, LogLine(lines[0].at, "WARNING", _OWN, text))
+        self._lines.clear()
+        self._dropped, self.has_news = 0, False
+        return lines
+
+    def _add_printed(self, source: tuple[str, int], line: _OpenLine) -> None:
+        self.add(LogLine(line.at, "INFO", source[0], _visible(line.text).rstrip("\r")))
+
+
+def _visible(text: str) -> str:
+    """Return a line as a terminal shows it: a progress bar overwrites itself."""
+    return _shortened(text[text.rstrip("\r").rfind("\r") + 1 :])
+
+
+def _shortened(text: str) -> str:
+    """Return text that can be sent. Of a long one the end is kept too: a traceback has its error
+    there.
+    """
+    if len(text) > _TEXT:
+        text = f"{text[: _TEXT // 2]} [...] {text[-_TEXT // 2 + 7 :]}"
+    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
+
+
+class _AboveRoot(logging.Logger):
+    """The parent of the root logger while a capture is installed."""
 
 
 class LogCapture(logging.Handler):
-    """A handler of the root logger. Its lines have passed the levels that the worker's program has
-    set.
+    """Passes what tasks log and print to their `TaskLog`, between `install` and `uninstall`. The
+    records have passed the levels that the worker's program has set.
     """
 
-    def emit(self, record: logging.LogRecord) -> None:
-        """Give a line to the batch that has logged it."""
-        log = _current.get()
-        if log is not None:
-            log.add(self, record)
+    def __init__(self) -> None:
+        super().__init__()
+        self.pid = os.getpid()
+        self.buffers_lock = RLock()  # a finalizer or a signal handler may print while it is held
+        self._prints = PrintCapture()
+
+    def install(self) -> None:
+        """Start capturing. Several workers of a process may each have a capture."""
+        self._prints.install()
+        with _installing:
+            logging.root.parent = logging.root.parent or _AboveRoot("above the root logger")
+            logging.root.parent.addHandler(self)
+
+    def uninstall(self) -> None:
+        """Stop capturing. The last capture leaves the streams and loggers as they were."""
+        self._prints.uninstall()
+        with _installing:
+            top = logging.root.parent
+            if top is not None:
+                top.removeHandler(self)
+                if isinstance(top, _AboveRoot) and not top.handlers:
+                    logging.root.parent = None
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Give a record to the batch that has logged it. Needs no lock."""
+        log = current_output.get()
+        if isinstance(log, TaskLog) and log._capture is self:
+            try:
+                log.log(record)
+            except Exception:  # noqa: BLE001  # as in any handler: the arguments may be wrong
+                self.handleError(record)
+        last_resort = logging.lastResort
+        if last_resort and record.levelno >= last_resort.level and self._is_first(record):
+            last_resort.handle(record)
+        return True
+
+    def _is_first(self, record: logging.LogRecord) -> bool:
+        """Return whether no other handler has had a record."""
+        found = logging.root.manager.loggerDict.get(record.name)
+        logger: logging.Logger | None = found if isinstance(found, logging.Logger) else logging.root
+        while logger is not None and not logger.handlers:
+            logger = logger.parent
+        return logger is not None and logger.handlers[:1] == [self]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import socket
 from collections.abc import Sequence
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Worker"]
 
-_TIMEOUT_S = 86_400.0  # of a batch without a time limit
+_QUEUED_PER_SLOT = 80  # a coordinator sends up to 64 short batches ahead for each slot
 
 
 class Worker(FlowHost):
@@ -72,7 +73,7 @@ class Worker(FlowHost):
         self._catalog = Catalog(flows)
         self._slots = slots
         self._join = checked_urls(join, protected=is_protected(system, security, insecure))
-        self._engine = engine or Engine(max_concurrency=slots, queue_size=4 * slots)
+        self._engine = engine or Engine(max_concurrency=slots, queue_size=_QUEUED_PER_SLOT * slots)
         self._use_system(
             system,
             "worker",
@@ -105,7 +106,7 @@ class Worker(FlowHost):
             self.system.loop,
             rng=self.system.rng,
             keeps_keys=False,
-            timeout=_TIMEOUT_S,
+            timeout=math.inf,
         )
         self._actor = self.system.spawn(
             WorkerActor, server, self.name, self._slots, self._join, name=ACTOR_NAME
