@@ -12,6 +12,7 @@ from typing import Any, Literal, Protocol, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
+from holon_actors.flows._loaded_sources import keep_sources
 from holon_actors.flows.errors import NotAFlow
 from holon_actors.flows.flow import AsyncFunction, Flow, P, SyncFunction, build
 from holon_actors.flows.meta import FlowMeta, Isolation
@@ -40,6 +41,7 @@ class FlowOptions(TypedDict, total=False):
     idempotent: bool
     on_error: Callable[..., Any] | None
     http: Route | str | Literal[False] | None
+    requires: str | Sequence[str]
 
 
 class TakesOne(Protocol[P, A_contra, R_co]):
@@ -123,6 +125,8 @@ def flow(fn: Any = None, **options: Any) -> Any:
             to use instead. It does not receive `FlowInputError`.
         http: the route at which an HTTP server has the flow, such as "GET /documents/{id}", or a
             `Route` with options. False keeps the flow off HTTP. A composition does not inherit it.
+        requires: a label such as "gpu", or a list of labels. On a cluster, a task runs on a worker
+            that has the labels of all its stages. An engine by itself ignores them.
 
     Raises:
         ConfigError: an option is unknown, or its value is invalid.
@@ -140,7 +144,11 @@ def to_flow(value: Any) -> Any:
     Raises:
         NotAFlow: `value` is not callable.
     """
-    return value if isinstance(value, Flow) else _make(value, {})
+    if isinstance(value, Flow):
+        return value
+    made = _make(value, {})
+    made.__dict__["is_implicit"] = True
+    return made
 
 
 def changed_meta(meta: FlowMeta, changes: dict[str, Any]) -> FlowMeta:
@@ -178,6 +186,7 @@ def _make(function: Any, options: dict[str, Any]) -> Any:
     if isinstance(function, Flow):
         made = function.with_meta(**facts) if facts else function
     elif callable(function):
+        keep_sources(function)
         made = build(FunctionBody(function), _meta_of(function, facts))
     else:
         kind = type(function).__name__

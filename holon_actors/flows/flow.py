@@ -76,6 +76,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     label: str  # the name in paths and graphs
     given_meta: FlowMeta | None  # None if derived from the parts
     settings: Settings  # those that the user has given to this flow itself
+    is_implicit = False  # a combinator has made it of a plain function
 
     def __init__(
         self, body: Body, meta: FlowMeta | None = None, settings: Settings | None = None
@@ -402,6 +403,7 @@ def _inherited_meta(body: Body) -> FlowMeta:
         isolation=isolations.pop() if len(isolations) == 1 else "auto",
         idempotent=bool(metas) and all(meta.idempotent or meta.pure for meta in metas),
         at_most_once=any(meta.at_most_once for meta in metas),
+        requires=tuple(label for meta in metas for label in meta.requires),
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Any, Literal, get_args
 
 from holon_actors.errors import ConfigError
@@ -40,6 +40,8 @@ class FlowMeta:
     max_concurrency: int | None = None
     # The flow's HTTP route. None for `POST /name`, and False to keep the flow off HTTP.
     http: Route | str | Literal[False] | None = None
+    # The labels that a worker of a cluster must have to run the flow. An engine ignores them.
+    requires: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         for fact, (fits, wanted) in _FACTS.items():
@@ -47,8 +49,30 @@ class FlowMeta:
             if not fits(value):
                 raise ConfigError(f"flow({fact}={value!r}): expected {wanted}")
         object.__setattr__(self, "tags", tuple(self.tags))
+        object.__setattr__(self, "requires", tuple(sorted(set(_listed(self.requires)))))
         if isinstance(self.http, str):
             Route(self.http)  # an invalid one fails here, where it is written
+
+
+def _restore(meta: FlowMeta, state: Sequence[Any]) -> None:
+    """Unpickle. Fields that the pickle of an earlier release lacks get their defaults."""
+    for at, field in enumerate(fields(meta)):
+        object.__setattr__(meta, field.name, state[at] if at < len(state) else field.default)
+
+
+# Before Python 3.11.4, `dataclass` replaces a method of this name in the class.
+FlowMeta.__setstate__ = _restore  # type: ignore[attr-defined]
+
+
+def _listed(labels: Any) -> Any:
+    return (labels,) if isinstance(labels, str) else labels
+
+
+def _are_labels(value: object) -> bool:
+    labels = _listed(value)
+    return isinstance(labels, list | tuple | set | frozenset) and all(
+        isinstance(label, str) and label.split() == [label] and "," not in label for label in labels
+    )
 
 
 def _are_strings(values: object) -> bool:
@@ -81,4 +105,5 @@ _FACTS: dict[str, tuple[Callable[[Any], bool], str]] = {
     "at_most_once": (_is_bool, "True or False"),
     "max_concurrency": (_is_limit, "an integer of at least 1"),
     "http": (_is_route, 'a route such as "GET /documents/{id}", a Route, or False'),
+    "requires": (_are_labels, 'a label such as "gpu", without spaces or commas, or a list of them'),
 }

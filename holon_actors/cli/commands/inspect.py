@@ -54,6 +54,8 @@ def _facts(found: Inspection) -> Iterator[tuple[str, str]]:
     yield "runs", _runs(found)
     if found.resources:
         yield "needs", ", ".join(found.resources)
+    if found.requires:
+        yield "requires", ", ".join(found.requires)
     yield "input", _schema(found.input_schema)
     yield "output", _schema(found.output_schema)
     yield "graph", _graph(found)

@@ -8,6 +8,7 @@ from typing import Any
 
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow, FlowGraph
+from holon_actors.flows.requirements import labels_of
 from holon_actors.flows.stages import summary_of
 
 __all__ = ["GraphSummary", "Inspection", "inspect_flow"]
@@ -39,6 +40,7 @@ class Inspection:
     isolation: str
     max_concurrency: int | None
     resources: tuple[str, ...]  # that its functions need
+    requires: tuple[str, ...]  # the labels of all its stages
     input_schema: dict[str, Any] | None
     output_schema: dict[str, Any] | None
     graph: GraphSummary
@@ -61,6 +63,7 @@ def inspect_flow(name: str, flow: Flow[Any, Any]) -> Inspection:
         isolation=meta.isolation,
         max_concurrency=meta.max_concurrency,
         resources=tuple(each.name for each in summary_of(flow).resources),
+        requires=tuple(sorted(labels_of(flow))),
         input_schema=_schema(flow.input_schema),
         output_schema=_schema(flow.output_schema),
         graph=_summary(graph),

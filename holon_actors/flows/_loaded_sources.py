@@ -1,0 +1,144 @@
+"""The text of the user's modules as it was when they were loaded, for `fingerprint`.
+
+A file may be edited while the program runs, so it is read when its first flow is defined. This
+module is imported with `flow`: keep it light.
+"""
+
+# `pathlib` takes too long to import.
+# ruff: noqa: PTH100, PTH119, PTH120, PTH122, PTH123
+
+from __future__ import annotations
+
+import os
+import sys
+from functools import partial
+from types import FunctionType, MethodType, ModuleType
+from typing import Any, NamedTuple
+
+__all__ = [
+    "Source",
+    "has_source",
+    "is_installed",
+    "is_standard_or_holon",
+    "keep_sources",
+    "namespace_of",
+    "short_module_name",
+    "source_at",
+]
+
+_HOLON = os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep
+_STANDARD = os.path.dirname(os.__file__) + os.sep
+_FILES_MAX = 500  # that are read before they are needed
+
+
+class Source(NamedTuple):
+    """The text of a file, and the module that was made of it, if any."""
+
+    path: str
+    text: bytes
+    namespace: dict[str, Any]
+    spec: object  # another one after a reload
+
+
+# By path. Like `sys.modules`, which it describes, there is one in each process.
+_SOURCES: dict[str, Source] = {}
+_SCANNED: dict[str, Source] = {}  # those that define flows
+
+
+def keep_sources(function: Any) -> None:
+    """Read the file of a function and the user's other modules, once for each module with flows."""
+    space = namespace_of(function)
+    path = space.get("__file__")
+    if not isinstance(path, str) or _is_of(_SCANNED.get(path), space):
+        return
+    if is_standard_or_holon(path):
+        return
+    _SCANNED[path] = source_at(path, space)
+    for module in tuple(sys.modules.values()):
+        other = _vars(module)
+        path = other.get("__file__")
+        is_own = isinstance(path, str) and not is_installed(path) and not is_standard_or_holon(path)
+        if is_own and len(_SOURCES) < _FILES_MAX:
+            source_at(other["__file__"], other)
+
+
+def source_at(path: str, namespace: dict[str, Any] | None = None) -> Source:
+    """Return the text that a file had for a module, or else when it was first read. It is empty if
+    the file is no readable Python source.
+    """
+    known = _SOURCES.get(path)
+    if known is None or not (namespace is None or _is_of(known, namespace)):
+        space = namespace or {}
+        known = Source(os.path.abspath(path), _read(path), space, space.get("__spec__"))
+        _SOURCES[path] = _SOURCES[known.path] = known
+    return known
+
+
+def has_source(path: str) -> bool:
+    """Return whether a file exists, or did when it was loaded."""
+    return path in _SOURCES or os.path.isfile(path)  # noqa: PTH113
+
+
+def namespace_of(function: Any) -> dict[str, Any]:
+    """Return the globals of the module that defines a callable, below any decorators."""
+    for _ in range(20):
+        if isinstance(function, partial | MethodType):
+            function = function.func if isinstance(function, partial) else function.__func__
+        elif "__wrapped__" in _vars(function):
+            function = _vars(function)["__wrapped__"]
+        else:
+            break
+    if isinstance(function, FunctionType):
+        return function.__globals__
+    cls = function if isinstance(function, type) else type(function)
+    return {} if cls.__module__ == "builtins" else _vars(sys.modules.get(cls.__module__))
+
+
+def short_module_name(name: str, namespace: dict[str, Any] | None = None) -> str:
+    """Return a module's name without its packages. These depend on how it was loaded, and so does
+    `__main__`, for which the name of the file is used.
+    """
+    if name in ("__main__", "__mp_main__", "<run_path>"):
+        path = (namespace or _vars(sys.modules.get(name))).get("__file__")
+        if isinstance(path, str):
+            return os.path.splitext(os.path.basename(path))[0].replace(".", "_")
+    return str(name).rpartition(".")[2]
+
+
+def is_installed(path: str) -> bool:
+    """Return whether a file belongs to an installed package."""
+    return "site-packages" in path or "dist-packages" in path
+
+
+def is_standard_or_holon(path: str) -> bool:
+    """Return whether a file belongs to the standard library or to Holon."""
+    if path.startswith(_HOLON) or f"{os.sep}holon_transports{os.sep}" in path:
+        return True
+    return path.startswith(_STANDARD) and not is_installed(path)
+
+
+def _is_of(source: Source | None, namespace: dict[str, Any]) -> bool:
+    return (
+        source is not None
+        and source.namespace is namespace
+        and source.spec is namespace.get("__spec__")
+    )
+
+
+def _vars(value: ModuleType | object) -> dict[str, Any]:
+    """Return `vars(value)` without loading a lazy module or asking a proxy."""
+    try:
+        found = object.__getattribute__(value, "__dict__")
+    except (AttributeError, TypeError):
+        return {}
+    return found if isinstance(found, dict) else {}
+
+
+def _read(path: str) -> bytes:
+    if path.endswith((".so", ".pyd", ".pyc")) or not os.path.isfile(path):  # noqa: PTH113
+        return b""
+    try:
+        with open(path, "rb") as file:
+            return file.read()
+    except OSError:
+        return b""

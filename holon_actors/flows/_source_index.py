@@ -1,0 +1,275 @@
+"""The definitions in a source file: a digest of each, and the names that it uses.
+
+A digest is made of the syntax tree, so it is the same in all versions of Python, and comments,
+docstrings, layout and line numbers do not count. Nothing here imports or runs the user's code.
+"""
+
+from __future__ import annotations
+
+import ast
+import dis
+import warnings
+from collections.abc import Iterator
+from functools import cached_property, lru_cache
+from hashlib import blake2b
+from types import CodeType
+from typing import Any, NamedTuple
+
+__all__ = ["Definition", "Import", "SourceIndex", "code_digest", "digest", "index_of", "nested"]
+
+Dotted = tuple[str, ...]  # a name and the attributes that follow it
+
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+_NAMED = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+_COMPREHENSIONS = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
+_IGNORED_FIELDS = frozenset({"ctx", "kind", "type_comment"})
+
+
+class Import(NamedTuple):
+    """What an import binds a name to: a module, or something in it."""
+
+    level: int  # the dots of a relative import
+    target: Dotted
+
+
+class Definition(NamedTuple):
+    """A statement or a lambda."""
+
+    digest: str
+    uses: tuple[Dotted | Import, ...]  # globals, and what it imports itself
+
+
+class SourceIndex:
+    """The definitions of one file. It is empty if the file is not valid Python."""
+
+    def __init__(self, text: bytes) -> None:
+        self.statements: dict[str, list[ast.stmt]] = {}  # that bind or change a global
+        self.imports: dict[str, list[Import]] = {}  # by the name that they bind, or "*"
+        self._definitions: dict[ast.AST, Definition] = {}
+        with warnings.catch_warnings(action="ignore"):  # the import has shown them
+            try:
+                self.tree = ast.parse(text)
+                self._code = compile(self.tree, "<source>", "exec", dont_inherit=True)
+            except (SyntaxError, ValueError):
+                self.tree, self._code = ast.parse(""), compile("", "<source>", "exec")
+        for statement in self.tree.body:
+            if not _is_main_guard(statement):
+                self._add(statement)
+
+    def _add(self, statement: ast.stmt) -> None:
+        for node in _in_scope(statement):
+            for name, imported in _imports(node):
+                self.imports.setdefault(name, []).append(imported)
+        changed = (name for name in _changed(statement) if name in self.statements)
+        for name in {*_bound(statement), *changed}:
+            self.statements.setdefault(name, []).append(statement)
+
+    def definition(self, node: ast.AST) -> Definition:
+        """Return the digest of a node of this file, and what it uses."""
+        if node not in self._definitions:
+            uses = tuple(dict.fromkeys(_uses(node, {})))
+            self._definitions[node] = Definition(digest(_text(node)), uses)
+        return self._definitions[node]
+
+    def function(self, code: CodeType) -> ast.AST | None:
+        """Return the function of this file that compiles to `code`, or None if there is none."""
+        same = [each for each in self._codes.get(code.co_qualname, ()) if _is_same(each, code)]
+        if not same:
+            return None
+        found = min(same, key=lambda each: abs(each.co_firstlineno - code.co_firstlineno))
+        nodes = self._functions.get((found.co_name, found.co_firstlineno), [])
+        if len(nodes) > 1:  # lambdas in one line; inner ones come later
+            nodes = [node for node in nodes if _contains(node.body, found)] or nodes
+        return nodes[-1] if nodes else None
+
+    @cached_property
+    def _codes(self) -> dict[str, list[CodeType]]:
+        found: dict[str, list[CodeType]] = {}
+        for code in nested(self._code):
+            found.setdefault(code.co_qualname, []).append(code)
+        return found
+
+    @cached_property
+    def _functions(self) -> dict[tuple[str, int], list[Any]]:
+        found: dict[tuple[str, int], list[Any]] = {}
+        for node in ast.walk(self.tree):
+            if isinstance(node, _FUNCTIONS):
+                first = [*getattr(node, "decorator_list", ()), node][0]
+                found.setdefault((getattr(node, "name", "<lambda>"), first.lineno), []).append(node)
+        return found
+
+
+@lru_cache(maxsize=256)
+def index_of(text: bytes) -> SourceIndex:
+    """Return the index of a file with this text."""
+    return SourceIndex(text)
+
+
+def digest(text: str) -> str:
+    """Return 16 hexadecimal digits."""
+    return blake2b(text.encode("utf-8", "backslashreplace"), digest_size=8).hexdigest()
+
+
+@lru_cache(maxsize=4096)
+def code_digest(code: CodeType) -> str:
+    """Return a digest of bytecode, without its place. It depends on the version of Python."""
+    names = code.co_names, code.co_varnames, code.co_freevars, code.co_argcount
+    return digest(f"{code.co_code.hex()} {names} {_text(code.co_consts)}")
+
+
+def nested(code: CodeType) -> Iterator[CodeType]:
+    """Yield a code object and all those within it."""
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from nested(constant)
+
+
+def _is_same(one: CodeType, other: CodeType) -> bool:
+    return code_digest(one) == code_digest(other) or _steps(one) == _steps(other)
+
+
+def _steps(code: CodeType) -> list[tuple[str, str]]:
+    """Return the instructions without imports, which the loader of flow files rewrites."""
+    steps: list[tuple[str, str]] = []
+    for each in nested(code):
+        is_importing = False
+        for step in dis.get_instructions(each):
+            if step.opname == "IMPORT_NAME":
+                del steps[-2:]  # its two constants
+                is_importing = True
+            elif step.opname not in ("EXTENDED_ARG", "NOP"):
+                is_importing &= step.opname.startswith(("IMPORT_", "STORE_", "SWAP", "POP_TOP"))
+                is_plain = step.opcode not in dis.hasjrel and not isinstance(step.argval, CodeType)
+                if not is_importing:
+                    steps.append((step.opname, _text(step.argval) if is_plain else ""))
+    return steps
+
+
+def _contains(node: ast.expr, code: CodeType) -> bool:
+    start, end = (node.lineno, node.col_offset), (node.end_lineno or 0, node.end_col_offset or 0)
+    places = [
+        (line, column)
+        for line, _, column, end_column in code.co_positions()
+        if line and column and end_column
+    ]
+    return bool(places) and start <= max(places) < end and start <= places[-1]
+
+
+def _text(value: Any) -> str:
+    match value:
+        case ast.Constant():
+            return _text(value.value)
+        case ast.JoinedStr():  # versions differ in how they split the literal parts
+            parts = (
+                each.value if isinstance(each, ast.Constant) else f"\0{_text(each)}\0"
+                for each in value.values
+            )
+            return f"f{''.join(map(str, parts))!a}"
+        case ast.AST():
+            # Empty fields are left out, as newer versions have more of them.
+            fields = (
+                f"{name}={_text(field)}"
+                for name, field in sorted(ast.iter_fields(value))
+                if name not in _IGNORED_FIELDS and field is not None and field != []
+            )
+            return f"{type(value).__name__}({','.join(fields)})"
+        case list() | tuple():
+            return f"[{','.join(_text(each) for each in value if not _is_docstring(each))}]"
+        case frozenset():
+            return f"{{{','.join(sorted(map(_text, value)))}}}"
+        case CodeType():
+            return code_digest(value)
+    return hex(value) if type(value) is int else ascii(value)
+
+
+def _is_docstring(node: object) -> bool:
+    return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+
+
+def _is_main_guard(statement: ast.stmt) -> bool:
+    match statement:
+        case ast.If(test=ast.Compare(left=ast.Name(id="__name__"), ops=[ast.Eq()]), orelse=[]):
+            return True
+    return False
+
+
+def _in_scope(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield a node and those within it, but not the insides of functions and classes."""
+    yield node
+    if not isinstance(node, (*_FUNCTIONS, ast.ClassDef, *_COMPREHENSIONS)):
+        for child in ast.iter_child_nodes(node):
+            yield from _in_scope(child)
+
+
+def _bound(statement: ast.AST) -> Iterator[str]:
+    """Yield the names that a statement binds, except by imports."""
+    for node in _in_scope(statement):
+        if isinstance(node, _NAMED):
+            yield node.name
+        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+            yield node.id
+
+
+def _changed(statement: ast.stmt) -> Iterator[str]:
+    """Yield each `x` of `x[...] = ...`, `x.a = ...`, `x.add(...)` and `@x.register`."""
+    for node in _in_scope(statement):
+        targets: list[ast.expr] = getattr(node, "decorator_list", [])
+        if isinstance(node, ast.Expr):
+            targets = [node.value]
+        elif isinstance(node, ast.Subscript | ast.Attribute) and isinstance(node.ctx, ast.Store):
+            targets = [node]
+        for target in targets:
+            base = target.func if isinstance(target, ast.Call) else target
+            if isinstance(base, ast.Subscript | ast.Attribute) and isinstance(base.value, ast.Name):
+                yield base.value.id
+
+
+def _imports(node: ast.AST) -> Iterator[tuple[str, Import]]:
+    if isinstance(node, ast.Import):
+        for alias in node.names:
+            parts = tuple(alias.name.split("."))
+            yield alias.asname or parts[0], Import(0, parts if alias.asname else parts[:1])
+    elif isinstance(node, ast.ImportFrom):
+        module = tuple(node.module.split(".")) if node.module else ()
+        for alias in node.names:
+            target = module if alias.name == "*" else (*module, alias.name)
+            yield alias.asname or alias.name, Import(node.level, target)
+
+
+def _uses(node: ast.AST, local: dict[str, Import | None]) -> Iterator[Dotted | Import]:
+    """Yield what a node uses from outside. `local` has the names of the scopes around it."""
+    dotted = _dotted(node)
+    if dotted is not None:
+        if dotted[0] not in local:
+            yield dotted
+        elif (imported := local[dotted[0]]) is not None:
+            yield Import(imported.level, imported.target + dotted[1:])
+        return
+    inner = {**local, **_locals(node)} if isinstance(node, _FUNCTIONS + _COMPREHENSIONS) else local
+    for name, field in sorted(ast.iter_fields(node)):
+        is_outside = isinstance(node, _FUNCTIONS) and name != "body"  # such as a default
+        for child in field if isinstance(field, list) else (field,):
+            if isinstance(child, ast.AST):
+                yield from _uses(child, local if is_outside else inner)
+
+
+def _dotted(node: ast.AST) -> Dotted | None:
+    if isinstance(node, ast.Attribute):
+        base = _dotted(node.value)
+        return None if base is None else (*base, node.attr)
+    return (node.id,) if isinstance(node, ast.Name) else None
+
+
+def _locals(scope: ast.AST) -> dict[str, Import | None]:
+    found: dict[str, Import | None] = {}
+    declared: list[str] = []
+    for child in ast.iter_child_nodes(scope):
+        found.update(dict.fromkeys(_bound(child)))
+        for node in _in_scope(child):
+            found.update(_imports(node))
+            if isinstance(node, ast.arg):
+                found[node.arg] = None
+            elif isinstance(node, ast.Global):
+                declared += node.names
+    return {name: imported for name, imported in found.items() if name not in declared}

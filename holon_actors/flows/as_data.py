@@ -1,0 +1,354 @@
+"""Compositions as data, so that a client can send `f.retry(3)` to a worker that serves `f`.
+
+A tree is `{"format": 1, "nodes": [...]}`. The last node is the whole. A node is one of
+
+    {"kind": "flow", "name": ..., "version": ...}             a leaf: a flow that the worker serves
+    {"kind": "retry", "parts": [0], "arguments": {...}}       a combinator
+
+and may have "settings". Parts are the numbers of earlier nodes, so a flow that is used twice is
+one flow on the worker too, with one cache or rate limit.
+
+No code is in a tree, and nothing in it causes an import or an attribute lookup.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows._combinator_data import COMBINATORS
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows._loaded_sources import namespace_of
+from holon_actors.flows.combinators import identity
+from holon_actors.flows.flow import AnyFlow, Flow
+from holon_actors.flows.requirements import stages_of
+
+__all__ = ["Composition", "build", "composition_of"]
+
+FORMAT = 1
+DEPTH_MAX = 64
+STAGES_MAX = 10_000  # a flow counts as often as it is used
+
+_TEXT_MAX = 100
+_SETTINGS = frozenset({"isolation", "max_concurrency", "requires", "at_most_once"})
+
+Node = dict[str, Any]
+Find = Callable[[str, str | None], AnyFlow]
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Composition:
+    """A flow without a name, in the form in which it is sent."""
+
+    tree: dict[str, Any]
+    leaves: tuple[AnyFlow, ...]  # that a worker must serve, by `meta.name` and `meta.version`
+    text: str  # such as "result(retry(f))"
+    at_most_once: bool  # true if it is for any stage
+
+
+def composition_of(flow: AnyFlow) -> Composition | None:
+    """Return a composition as data, or None for a flow that is called by its name.
+
+    Raises:
+        ConfigError: the composition contains code without a name, or is too large.
+    """
+    if isinstance(flow.body, FunctionBody) or flow.meta.name != flow.body.kind:
+        return None
+    writer = _Writer(flow)
+    writer.add(flow, flow.label, 1)
+    _check_size(writer.nodes)
+    text = writer.texts[-1]
+    return Composition(
+        {"format": FORMAT, "nodes": writer.nodes},
+        tuple(writer.leaves.values()),
+        text if "(" in text else f"pipe({text})",
+        _is_at_most_once(flow),
+    )
+
+
+def build(tree: Any, find: Find) -> AnyFlow:
+    """Return the flow that a peer's tree describes. `find` returns a served flow by name and
+    version, and its errors pass through.
+
+    Each call makes new caches, batches and limits, so keep the flow for equal trees.
+
+    Raises:
+        ConfigError: the tree is invalid, too large, or of a newer release.
+    """
+    nodes = _checked_nodes(tree)
+    served = {
+        at: find(node["name"], node.get("version"))
+        for at, node in enumerate(nodes)
+        if node["kind"] == "flow"
+    }
+    wrappers = [flow for flow in dict.fromkeys(served.values()) if flow.body.parts]
+    made: list[AnyFlow] = []
+    for at, node in enumerate(nodes):
+        # A worker may serve `f.retry(3)` under the name of `f`. It must not be retried twice.
+        flow = served.get(at) or next((w for w in wrappers if _describes(nodes, at, w)), None)
+        made.append(_with_settings(flow or _combined(node, made), node.get("settings", {})))
+    whole = made[-1]
+    if _is_at_most_once(whole) and not whole.meta.at_most_once:
+        return whole.with_meta(at_most_once=True)
+    return whole
+
+
+def _is_at_most_once(flow: AnyFlow) -> bool:
+    return any(stage.given_meta and stage.given_meta.at_most_once for stage in stages_of(flow))
+
+
+class _Writer:
+    """Collects the nodes of one composition."""
+
+    def __init__(self, whole: AnyFlow) -> None:
+        self.nodes: list[Node] = []
+        self.texts: list[str] = []  # of the nodes
+        self.leaves: dict[tuple[str, str | None], AnyFlow] = {}
+        self._numbers: dict[AnyFlow, int] = {}
+        self._module_names = _module_names(whole)
+
+    def add(self, flow: AnyFlow, path: str, depth: int) -> int:
+        """Add a flow after its parts, and return the number of its node."""
+        if depth > DEPTH_MAX:
+            raise _too_large()
+        if flow not in self._numbers:
+            named = self._named(flow, path)
+            node, text = self._leaf(named) if named else self._combinator(flow, path, depth)
+            settings = _own_isolation(flow) if named else _settings_of(flow)
+            self._numbers[flow] = len(self.nodes)
+            self.nodes.append({**node, "settings": settings} if settings else node)
+            self.texts.append(text if len(text) <= _TEXT_MAX else f"{text[: _TEXT_MAX - 4]}...)")
+        return self._numbers[flow]
+
+    def _named(self, flow: AnyFlow, path: str) -> AnyFlow | None:
+        """Return the flow under the name by which workers serve it, or None if it is sent."""
+        if _has_name(flow):
+            return flow
+        if flow in self._module_names:
+            return flow.with_meta(name=self._module_names[flow])
+        code = _code_in(flow)
+        if code is not None:
+            raise ConfigError(
+                f"{path}: {code} cannot be sent to a worker, as no code is sent. Make it part of a"
+                " named flow, such as a function with @flow, and serve that on the workers"
+            )
+        return None
+
+    def _leaf(self, flow: AnyFlow) -> tuple[Node, str]:
+        name, version = flow.meta.name, flow.meta.version
+        if self.leaves.setdefault(
+            (name, version), flow
+        ).body is not flow.body and not _same_function(flow, self.leaves[name, version]):
+            raise ConfigError(
+                f"the composition has two different flows named {name!r}, and a worker finds a"
+                " flow by its name: give one of them another name with flow(..., name=...)"
+            )
+        return {"kind": "flow", "name": name, "version": version}, name
+
+    def _combinator(self, flow: AnyFlow, path: str, depth: int) -> tuple[Node, str]:
+        kind = _kind_of(flow)
+        parts = [
+            self.add(part.flow, f"{path}{part.selector}/{part.flow.label}", depth + 1)
+            for part in flow.body.parts
+        ]
+        node = {"kind": kind, "parts": parts, "arguments": COMBINATORS[kind].arguments(flow.body)}
+        return node, f"{kind}({', '.join(self.texts[part] for part in parts)})"
+
+
+def _same_function(one: AnyFlow, other: AnyFlow) -> bool:
+    function = one.body.wrapped_function
+    return (
+        function is not None
+        and one.body.kind == other.body.kind
+        and function == other.body.wrapped_function
+    )
+
+
+def _kind_of(flow: AnyFlow) -> str:
+    return "identity" if flow.body is identity.body else flow.body.kind
+
+
+def _has_name(flow: AnyFlow) -> bool:
+    body, name = flow.body, flow.meta.name
+    if isinstance(body, FunctionBody) and body is not identity.body:
+        is_local = flow.is_implicit and "<locals>" in getattr(body.function, "__qualname__", "")
+        return not is_local and name not in ("<lambda>", type(body.function).__name__)
+    if body.kind == "on_error" and name == body.parts[0].flow.meta.name:
+        return _has_name(body.parts[0].flow)  # it has taken over the name
+    return name != _kind_of(flow)
+
+
+def _code_in(flow: AnyFlow) -> str | None:
+    """Return a description of the code that a flow without a name holds itself, if it has any."""
+    body = flow.body
+    if _kind_of(flow) not in COMBINATORS:
+        return _function_text(body.wrapped_function)
+    for argument in ("key", "store"):
+        if getattr(body, argument, None) is not None:
+            return f"{body.kind}({argument}=...)"
+    values = COMBINATORS[_kind_of(flow)].arguments(body).values()
+    return next((_function_text(value) for value in values if callable(value)), None)
+
+
+def _function_text(function: Any) -> str:
+    code = getattr(function, "__code__", None)
+    if code is None:
+        return f"a {type(function).__name__} object"
+    what = "the lambda" if code.co_name == "<lambda>" else f"the function {code.co_qualname}"
+    return f"{what} at {code.co_filename}, line {code.co_firstlineno},"
+
+
+def _module_names(whole: AnyFlow) -> dict[AnyFlow, str]:
+    """Return the stages that go by their names in a module, as `holon worker FILE` serves them.
+
+    These are the ones that cannot be sent, and those that have replaced one of their own functions,
+    as a combinator does that is used as a decorator.
+    """
+    stages = dict.fromkeys(stages_of(whole))
+    spaces = (namespace_of(stage.body.wrapped_function) for stage in stages)
+    return {
+        value: name
+        for space in {id(space): space for space in spaces}.values()
+        for name, value in tuple(space.items())
+        if issubclass(type(value), Flow) and value in stages and not name.startswith("_")
+        if any(leaf.meta.name == name or not _has_name(leaf) for leaf in _ends_of(value))
+    }
+
+
+def _ends_of(flow: AnyFlow) -> Iterator[AnyFlow]:
+    """Yield the outermost stages that have a name or hold code."""
+    pending, seen = [flow], set()
+    while pending:
+        stage = pending.pop()
+        if stage in seen:
+            continue
+        seen.add(stage)
+        if _has_name(stage) or _code_in(stage):
+            yield stage
+        else:
+            pending.extend(part.flow for part in stage.body.parts)
+
+
+def _settings_of(flow: AnyFlow) -> dict[str, Any]:
+    meta, (isolation, limit) = flow.given_meta, flow.settings
+    if meta is None:
+        return {}
+    settings = {
+        "isolation": isolation != "auto" and isolation,
+        "max_concurrency": limit and limit.most,
+        "requires": list(meta.requires),
+        "at_most_once": meta.at_most_once,
+    }
+    return {name: value for name, value in settings.items() if value}
+
+
+def _own_isolation(leaf: AnyFlow) -> dict[str, Any]:
+    """Return the isolation of a copy such as `flow(f, isolation="process")`. All other settings of
+    a leaf are those of the worker.
+    """
+    original = namespace_of(leaf.body.wrapped_function).get(leaf.meta.name)
+    if isinstance(original, Flow) and original.settings.isolation != leaf.settings.isolation:
+        return {"isolation": leaf.settings.isolation}
+    return {}
+
+
+def _checked_nodes(tree: Any) -> list[Node]:
+    if not isinstance(tree, dict) or type(tree.get("format")) is not int:
+        raise _invalid("it has no format number")
+    if tree["format"] != FORMAT:
+        raise _invalid(f"this release reads only format {FORMAT}; upgrade the worker")
+    nodes = tree.get("nodes")
+    if not isinstance(nodes, list) or not nodes:
+        raise _invalid("it has no nodes")
+    if len(nodes) > STAGES_MAX:
+        raise _too_large()
+    for at, node in enumerate(nodes):
+        if not _is_node(node, at):
+            raise _invalid(f"node {at} is malformed")
+        if node["kind"] != "flow" and node["kind"] not in COMBINATORS:
+            raise _invalid(f"this release has no combinator {node['kind'][:40]!r}")
+    _check_size(nodes)
+    return nodes
+
+
+def _is_node(node: Any, at: int) -> bool:
+    match node:
+        case {"kind": "flow", "name": str(), "version": str() | None}:
+            known = {"kind", "name", "version", "settings"}
+        case {"kind": str(kind), "parts": list(parts), "arguments": dict()} if kind != "flow":
+            known = {"kind", "parts", "arguments", "settings"}
+            if not all(type(part) is int and 0 <= part < at for part in parts):
+                return False
+        case _:
+            return False
+    settings = node.get("settings", {})
+    return node.keys() <= known and isinstance(settings, dict) and settings.keys() <= _SETTINGS
+
+
+def _check_size(nodes: list[Node]) -> None:
+    depths: list[int] = []
+    sizes: list[int] = []
+    for node in nodes:
+        parts = node.get("parts", ())
+        depths.append(1 + max((depths[part] for part in parts), default=0))
+        sizes.append(1 + sum(sizes[part] for part in parts))
+        if depths[-1] > DEPTH_MAX or sizes[-1] > STAGES_MAX:
+            raise _too_large()
+    if sum(sizes) > DEPTH_MAX * sizes[-1]:  # only nodes that the whole does not use can cause this
+        raise _invalid("it has nodes that are not used")
+
+
+def _combined(node: Node, made: list[AnyFlow]) -> AnyFlow:
+    parts = [made[part] for part in node["parts"]]
+    try:
+        flow: AnyFlow = COMBINATORS[node["kind"]].make(*parts, **node["arguments"])
+    except ConfigError:
+        raise
+    except (TypeError, ValueError, OverflowError) as error:
+        raise _invalid(f"{node['kind']} has wrong arguments: {error}") from None
+    return flow
+
+
+def _with_settings(flow: AnyFlow, settings: dict[str, Any]) -> AnyFlow:
+    present = _settings_of(flow)
+    changes = {
+        name: value for name, value in settings.items() if not _equal(present.get(name), value)
+    }
+    if changes.keys() - {"isolation"} and _has_name(flow):
+        raise _invalid(f"it changes the settings of the served flow {flow.meta.name!r}")
+    return flow.with_meta(**changes) if changes else flow
+
+
+def _describes(nodes: list[Node], at: int, flow: AnyFlow) -> bool:
+    """Return whether a node has the structure and the arguments of a flow."""
+    node, parts = nodes[at], flow.body.parts
+    if node["kind"] == "flow":
+        return bool(node["name"] == flow.meta.name and node["version"] == flow.meta.version)
+    return (
+        node["kind"] == _kind_of(flow)
+        and len(node["parts"]) == len(parts)
+        and _equal(node["arguments"], COMBINATORS[node["kind"]].arguments(flow.body))
+        and all(
+            _describes(nodes, n, part.flow) for n, part in zip(node["parts"], parts, strict=True)
+        )
+    )
+
+
+def _equal(one: Any, other: Any) -> bool:
+    try:
+        return bool(one == other)
+    except (TypeError, ValueError):  # arrays and tables
+        return False
+
+
+def _invalid(reason: str) -> ConfigError:
+    return ConfigError(f"the composition cannot be built: {reason}")
+
+
+def _too_large() -> ConfigError:
+    return ConfigError(
+        f"a composition that is sent may have {STAGES_MAX:,} stages and {DEPTH_MAX} levels at most:"
+        " give it a name with flow(..., name=...), and serve it on the workers"
+    )
