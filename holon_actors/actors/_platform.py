@@ -105,11 +105,14 @@ class RealPlatform:
         # Imported here, as most systems never leave their process.
         from holon_transports.zeromq import ZmqTransport  # noqa: PLC0415
 
+        from holon_actors.actors.remote.zmq_settings import zmq_settings  # noqa: PLC0415
+
         return ZmqTransport(
             system_name=system.name,
             rng=system.rng,
             security=system.security,
             insecure=system.insecure,
+            settings=zmq_settings(system.links),
         )
 
     def cell_kind(self, dispatcher: str) -> type[Cell]:

@@ -55,6 +55,9 @@ LATE_ANSWERS = Metric(
     "Replies that arrived after their ask had timed out or been cancelled.",
 )
 LINK_UP = Metric("holon_link_up", "gauge", "1 if the link to a node is up, else 0.", ("peer",))
+LINK_BUSY = Metric(
+    "holon_link_busy", "gauge", "1 if a node is silent while its process runs, else 0.", ("peer",)
+)
 LINK_WAITING = Metric(
     "holon_link_unacknowledged_messages",
     "gauge",
@@ -86,7 +89,7 @@ _REASONS = tuple(getattr(reasons, name) for name in reasons.__all__)
 
 METRICS = (
     *(ACTORS, SPAWNED, UNREAD, OLDEST, HANDLERS, FAILURES, RESTARTS, DEAD_LETTERS, LATE_ANSWERS),
-    *(LINK_UP, LINK_WAITING, LINK_PACKETS, LINK_ROUND_TRIP, LINK_SILENT),
+    *(LINK_UP, LINK_BUSY, LINK_WAITING, LINK_PACKETS, LINK_ROUND_TRIP, LINK_SILENT),
 )
 
 
@@ -160,6 +163,7 @@ def _read_link(conversation: Conversation, readings: Readings) -> None:
     peer = session.peer.name if session.peer is not None else conversation.link.expected
     label = f"{peer}@{conversation.link.endpoint}" if peer else conversation.link.endpoint
     readings.add(LINK_UP, int(session.phase is Phase.UP), label)
+    readings.add(LINK_BUSY, int(session.busy), label)
     readings.add(LINK_WAITING, session.held[0], label)
     if session.phase is not Phase.UP:
         return

@@ -38,6 +38,7 @@ _FAULTS: dict[str, tuple[str, ...]] = {
     "clog": ("clog_every_s", "clog_lasts_s"),
     "crash": ("crash_every_s", "crash_lasts_s"),
     "pause": ("pause_every_s", "pause_lasts_s"),
+    "busy": ("busy_every_s", "busy_lasts_s"),
     "skew": ("skew_every_s", "skew_drift", "skew_step_s"),
     "disk_survival": ("disk_survival",),
     "disk_torn": ("disk_torn",),
@@ -66,8 +67,8 @@ class FaultPlan:
 
     Fields that end in `_every_s` are the mean time between two events of that kind (None: never),
     those that end in `_lasts_s` the mean duration; both are exponentially distributed. Times are
-    virtual seconds, probabilities are from 0 to 1. Only nodes with a `start` are crashed and
-    paused. Raises `ConfigError` for invalid values.
+    virtual seconds, probabilities are from 0 to 1. Only nodes with a `start` are crashed, paused
+    and made busy. Raises `ConfigError` for invalid values.
 
     Args:
         delay: The latency of every link. None: 0.1 to 1 ms.
@@ -88,11 +89,13 @@ class FaultPlan:
         crash_lasts_s: The time until the restart.
         pause_every_s: A node is suspended, and later continues as if nothing had happened.
         pause_lasts_s: The duration of a pause.
+        busy_every_s: A node blocks its event loop, while its connections stay intact.
+        busy_lasts_s: The duration of such a phase.
         skew_every_s: The clock of a node changes its speed, and may jump.
         skew_drift: The largest change of speed: 0.05 is 5 % faster or slower. Below 1.
         skew_step_s: The largest jump, forwards or backwards.
-        down_max: The number of nodes that may be crashed or paused at the same time. None: fewer
-            than half of those with a `start`, but at least one.
+        down_max: The number of nodes that may be crashed, paused or busy at the same time. None:
+            fewer than half of those with a `start`, but at least one.
         disk_survival: The probability that an unsynced write survives a crash, whether or not
             earlier writes do.
         disk_torn: A crash may leave only the beginning of an unsynced write.
@@ -121,6 +124,8 @@ class FaultPlan:
     crash_lasts_s: float = 2.0
     pause_every_s: float | None = None
     pause_lasts_s: float = 2.0
+    busy_every_s: float | None = None
+    busy_lasts_s: float = 5.0
     skew_every_s: float | None = None
     skew_drift: float = 0.05
     skew_step_s: float = 0.0
@@ -180,7 +185,7 @@ class FaultPlan:
         `worst` changes the strongest form of the faults. Giving the first field of a fault its
         default value (`crash_every_s=None`, `loss=0.0`) turns the fault off. Faults that even a
         correct program cannot hide (`disk_error`, `disk_full`, `disk_rot`, `disk_lies` and
-        `skew_step_s`) happen only if given here.
+        `skew_step_s`) happen only if given here. So does `busy_every_s`.
         """
         return Swarm(worst=replace(_WORST, **worst))
 

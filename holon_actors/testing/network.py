@@ -184,6 +184,7 @@ class SimNetwork:
         """
         self._report("reset", a, b, "")
         for route in self._both(a, b, False):
+            route.reset_ns = self._timing.now_ns
             route.lose("reset")
 
     def heal(self) -> None:
@@ -272,6 +273,35 @@ class SimNetwork:
         )
         packet = SimPacket(connection, from_dialler, tuple(map(bytes, frames)))
         return self._route(channel.transport.node, to).send(channel, packet)
+
+    def _set_busy(self, node: str, busy: bool) -> None:
+        """Let the connections of a suspended node show that its process runs, or end that."""
+        now_ns = self._timing.now_ns
+        for transport in self._transports.get(node, ()):
+            transport.busy_until_ns = math.inf if busy else min(transport.busy_until_ns, now_ns)
+
+    def _quiet_s(self, channel: SimChannel) -> float:
+        """See `Channel.quiet_s`. Only busy nodes show signs of life other than frames."""
+        other = self._other_end(channel)
+        if other is None or other.busy_until_ns < 0 or channel.closed:
+            return math.inf
+        here, now_ns = channel.transport.node, self._timing.now_ns
+        routes = self._route(here, other.node), self._route(other.node, here)
+        if routes[0].reset_ns >= channel.received_ns:
+            return math.inf
+        if all(route.passable for route in routes):
+            channel.heard_ns = min(now_ns, other.busy_until_ns)
+        return (now_ns - channel.heard_ns) / S
+
+    def _other_end(self, channel: SimChannel) -> SimTransport | None:
+        """Return the transport at the other end of a channel's connection, unless that has
+        ended.
+        """
+        connection = channel.connection
+        other = connection.answering if connection.dialled is channel else connection.dialled
+        if other is None:
+            return self._bound.get(connection.endpoint)
+        return other.transport if other.transport.alive and not other.closed else None
 
     def _end(self, transport: SimTransport) -> None:
         """Remove a transport that was closed, or whose node has crashed."""

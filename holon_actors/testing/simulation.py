@@ -217,7 +217,7 @@ class Simulation:
 
     @property
     def nodes(self) -> dict[str, str]:
-        """The state of each node by name: "up", "paused" or "crashed"."""
+        """The state of each node by name: "up", "paused", "busy" or "crashed"."""
         return self._running.cluster.states()
 
     @property
@@ -245,14 +245,23 @@ class Simulation:
         return self._running.cluster.restart(name)
 
     def pause(self, name: str) -> None:
-        """Suspend a node, as a long garbage collection does: none of its code runs while time
-        passes. Raises `UnknownNode`.
+        """Suspend a node, as SIGSTOP or a suspended virtual machine does: none of its code runs
+        while time passes, and other nodes lose their links to it. Raises `UnknownNode`.
         """
         self._running.cluster.pause(name)
 
+    def busy(self, name: str, seconds: float | None = None) -> None:
+        """Block the event loop of a node, as a call that holds the GIL does: none of its code runs,
+        but its connections stay intact, so other nodes keep their links and see it as busy.
+
+        It ends after `seconds` of virtual time, or at `resume`. Does nothing if the node is paused
+        or crashed. Raises `UnknownNode`, and `ConfigError` for an invalid time.
+        """
+        self._running.cluster.busy(name, seconds)
+
     def resume(self, name: str) -> None:
-        """Resume a paused node. Everything that has become due in the meantime runs now. Raises
-        `UnknownNode`.
+        """Resume a paused or busy node. Everything that has become due in the meantime runs now.
+        Raises `UnknownNode`.
         """
         self._running.cluster.resume(name)
 
@@ -278,8 +287,8 @@ class Simulation:
 
     async def calm(self) -> None:
         """Heal all faults: stop the fault plan, heal the network, make the disks reliable, resume
-        paused nodes, and restart crashed nodes that have a `start`. From then on a scenario can
-        demand progress.
+        paused and busy nodes, and restart crashed nodes that have a `start`. From then on a
+        scenario can demand progress.
 
         Without a fault plan, link profiles set by the scenario stay.
         """

@@ -49,8 +49,8 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
     Attributes:
         sim: The simulation.
         options: Class attribute: the options of `Simulation`.
-        faults: Class attribute: the faults that Hypothesis may cause: "crash", "pause" and
-            "partition".
+        faults: Class attribute: the faults that Hypothesis may cause: "crash", "pause", "busy"
+            and "partition".
     """
 
     options: ClassVar[dict[str, Any]] = {}
@@ -91,6 +91,12 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
     def resume(self, place: int) -> None:
         """Resume a paused node."""
         self._to_one("paused", place, self.sim.resume)
+
+    @stateful.precondition(lambda self: self._may("busy", "up"))
+    @stateful.rule(place=_PLACES, seconds=st.floats(0.001, 20.0))
+    def busy(self, place: int, seconds: float) -> None:
+        """Block the event loop of a node that has a `start`, for some time."""
+        self._to_one("up", place, lambda name: self.sim.busy(name, seconds))
 
     @stateful.precondition(lambda self: "partition" in self.faults and len(self.sim.nodes) > 1)
     @stateful.rule(place=_PLACES)

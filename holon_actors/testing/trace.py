@@ -33,7 +33,7 @@ class Event:
         time: Virtual seconds since the start of the run.
         kind: For messages "sent", "asked", "arrived" (from another node), "handled", "answered" and
             "dropped" (a dead letter); for actors "spawned", "failed", "restarted" and "ended"; for
-            nodes "started", "crashed", "paused" and "resumed"; and others for faults.
+            nodes "started", "crashed", "paused", "busy" and "resumed"; and others for faults.
         node: The name of the actor system concerned.
         who: The sender or the subject of the event. May be empty.
         whom: The receiver or the object of the event. May be empty.

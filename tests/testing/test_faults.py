@@ -23,6 +23,7 @@ ALL_OF_THEM: dict[str, Any] = {
     "disk_rot": 0.1,
     "disk_lies": True,
     "skew_step_s": 1.0,
+    "busy_every_s": 1.0,
 }
 
 

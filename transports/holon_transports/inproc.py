@@ -9,6 +9,7 @@ transport listens are queued until one does, up to the hub's `room`.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from contextvars import Context, copy_context
 
@@ -137,6 +138,9 @@ class InprocChannel:
         if self._closed or (self._peer_end is None and self._dialled is None):
             return True  # lost, as on a broken connection
         return self._out.put(frames)
+
+    def quiet_s(self) -> float:
+        return math.inf  # both ends share an event loop, so neither is blocked while the other runs
 
     def close(self) -> None:
         if self._closed:

@@ -43,6 +43,13 @@ class Channel(Protocol):
         """
         ...
 
+    def quiet_s(self) -> float:
+        """Return the seconds since the peer's process last showed that it runs, which it does even
+        while its event loop is blocked. Infinity if the connection that carried the peer's last
+        frames has ended, also if there is a new one. May take a system call.
+        """
+        ...
+
     def close(self) -> None:
         """Close the channel. Frames that were accepted are still sent if that takes no waiting."""
         ...

@@ -20,7 +20,9 @@ from holon_actors.actors.kernel.events import (
     BlockingHandler,
     DeadLetter,
     LateAnswer,
+    LinkBusy,
     LinkDown,
+    LinkResponsive,
     LinkUp,
     MailboxHighWater,
     Subscription,
@@ -39,7 +41,9 @@ RECORDED = (
     BlockingHandler,
     DeadLetter,
     LateAnswer,
+    LinkBusy,
     LinkDown,
+    LinkResponsive,
     LinkUp,
     MailboxHighWater,
     MemberEvent,
@@ -113,7 +117,7 @@ def _described(event: ActorEvent) -> tuple[str, str]:
             return ref.path, f"reply to {type(message).__name__}"
         case MailboxHighWater(ref=ref, depth=depth):
             return ref.path, f"{depth} unread messages"
-        case LinkUp(node=node):
+        case LinkUp(node=node) | LinkBusy(node=node) | LinkResponsive(node=node):
             return "", f"{node}"
         case LinkDown(node=node, reason=reason):
             return "", f"{node}: {reason}"

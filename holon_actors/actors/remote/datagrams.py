@@ -6,7 +6,7 @@ bytes with both addresses written out, and so does not depend on earlier packets
 
 The order of datagrams is not guaranteed, but datagrams from one actor to another stay in order on a
 link that preserves order. Data is sent by `tell` instead if no link is up, if the link has no room,
-or if the data is large.
+or if the data is large. Datagrams to a busy peer are dropped: they would be out of date when read.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.packets import Packet
 
-__all__ = ["DatagramRoute", "Datagrams"]
+__all__ = ["UNREAD_MAX", "DatagramRoute", "Datagrams"]
 
 _NAMES_BYTES = 8_192  # the limit for addresses elsewhere; they are kept in a table
 _LARGE = 1 << 17  # from this size on `tell` is used, as the codec does not copy the bytes
@@ -36,6 +36,10 @@ _SIZES = struct.Struct(">HI")  # sizes of the names and of the data that follows
 # Up to this size, a packet with a single message is handed to an idle actor at once. Larger packets
 # are a sign of load, when handling messages together costs less.
 _SMALL = 1_024
+
+# Packets that may be sent without a sign that the peer reads. They must fit into its transport's
+# receive queue, or its connection would stop answering pings.
+UNREAD_MAX = 2_048
 
 
 class DatagramRoute:
@@ -55,8 +59,9 @@ class DatagramRoute:
         if datagrams is None or datagrams.over:
             datagrams = self._datagrams = self._find()
         if datagrams is None:
-            self.tell(data)
-        else:
+            if not self._sender.system.is_busy(self.to):
+                self.tell(data)
+        elif not datagrams.session.busy:
             names = self._names
             entry = b"".join((_SIZES.pack(len(names), len(data)), names, data))
             datagrams.send(self, data, entry)
@@ -84,11 +89,25 @@ class Datagrams:
     (Nagle's algorithm).
     """
 
-    __slots__ = ("_answered", "_conversation", "_ends", "_gathered", "_head", "_single", "_size")
+    __slots__ = (
+        "_answered",
+        "_conversation",
+        "_ends",
+        "_gathered",
+        "_head",
+        "_single",
+        "_size",
+        "_unread",
+        "_unread_since",
+        "session",
+    )
 
     def __init__(self, conversation: Conversation) -> None:
         self._conversation = conversation
+        self.session = conversation.session
         self._head = b""
+        self._unread = 0  # packets sent since `_unread_since`
+        self._unread_since = conversation.clock()
         self._answered = True  # the peer has sent datagrams since this end did
         self._single = True  # the last packet had a single datagram
         # To be sent at the end of the turn.
@@ -138,8 +157,10 @@ class Datagrams:
             or conversation.outbound.has_unsent
             or session.has_unsent
             or len(entries) > _LARGE
+            or (self._unread >= UNREAD_MAX // 2 and not self._peer_has_read())
         ):
             return False
+        self._unread += 1
         if not self._head:
             self._head = packets.head(packets.DATAGRAM, session.peer_nonce, session.own_nonce)
         if not channel.send((self._head + entries,)):
@@ -147,9 +168,17 @@ class Datagrams:
             return False
         return True
 
+    def _peer_has_read(self) -> bool:
+        """Begin a new count if the peer has sent a packet since the last one began."""
+        now = self._conversation.clock()
+        if now - self.session.silent_s(now) <= self._unread_since:
+            return False
+        self._unread, self._unread_since = 0, now
+        return True
+
     def received(self, packet: Packet) -> None:
         """Deliver the messages of a packet to their actors. Raises `RemoteProtocolError`."""
-        self._answered = True
+        self._answered, self._unread = True, 0
         body, at = packet.body, 0
         alone = self._single and len(body) <= _SMALL
         while at < len(body):

@@ -23,13 +23,14 @@ __all__ = ["Link"]
 class Link:
     """The link to the peer at `endpoint`."""
 
-    __slots__ = ("candidate", "current", "dialled", "endpoint", "expected", "key")
+    __slots__ = ("candidate", "current", "dialled", "endpoint", "expected", "heard_by", "key")
 
     def __init__(self, key: str, endpoint: str) -> None:
         self.key = key  # its key in `LinkTable`
         self.endpoint = endpoint
         self.expected = ""  # the name of the system that should be there
         self.dialled: Channel | None = None
+        self.heard_by: Channel | None = None  # carried the last packet of a session that is up
         self.current: Conversation | None = None
         self.candidate: Conversation | None = None
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel.events import LinkDown, LinkUp
+from holon_actors.actors.kernel.events import LinkBusy, LinkDown, LinkResponsive, LinkUp
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._log import KernelLog
@@ -19,6 +19,7 @@ __all__ = ["LinkLog"]
 
 # The number of nodes whose lost links are remembered as reported.
 _DOWN_MAX = 4_096
+_LONG_S = 60.0
 
 _logger = logging.getLogger("holon_actors.remote")
 
@@ -52,6 +53,21 @@ class LinkLog:
         text = "%s: the link with %s is down: %s%s"
         self._tell(level, "lost links", text, self._system, down.node, down.reason, _unknown(down))
         return True
+
+    def busy(self, busy: LinkBusy, limit_s: float) -> None:
+        """Log that a node is busy."""
+        self._down.pop(busy.node, None)
+        text = (
+            "%s: %s is busy: its process runs, but it holds the GIL or blocks its event loop;"
+            " waiting for up to %g s"
+        )
+        self._tell(logging.INFO, "busy nodes", text, self._system, busy.node, limit_s)
+
+    def responsive(self, event: LinkResponsive) -> None:
+        """Log that a busy node responds again. A long wait is a warning: it has held up others."""
+        level = logging.WARNING if event.silent_s >= _LONG_S else logging.INFO
+        text = "%s: %s responds again, after it was busy for %.3g s"
+        self._tell(level, "responsive nodes", text, self._system, event.node, event.silent_s)
 
     def broken(self, channel: str, reason: str) -> None:
         """Log that a channel carried invalid data, or has failed."""

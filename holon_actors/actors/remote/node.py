@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import math
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import Channel, TransportError
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.events import LinkDown, LinkUp
+from holon_actors.actors.kernel.events import LinkBusy, LinkDown, LinkResponsive, LinkUp
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.address_resolver import AddressResolver
@@ -68,7 +69,9 @@ class Node:
         self._flushed: asyncio.Future[None] | None = None
         self._sweep_at = 0.0  # when expired asks are removed next
         self._closed = False
-        self.busy_peers: set[Conversation] = set()  # those that were reported as busy
+        self.busy_peers: dict[
+            Conversation, float
+        ] = {}  # as reported; with the start of the silence
 
     # --- other systems ---
 
@@ -93,7 +96,8 @@ class Node:
             async with asyncio.timeout(limit_s):
                 peer = await conversation.wait_up(address)
         except TimeoutError:
-            raise NodeUnreachable(address, f"no response within {limit_s:g} s") from None
+            why = ": its process runs, but is busy" if conversation.session.busy else ""
+            raise NodeUnreachable(address, f"no response within {limit_s:g} s{why}") from None
         return Peer(peer.name, peer.endpoint, peer.incarnation)
 
     def known(self, endpoint: str) -> Conversation | None:
@@ -113,7 +117,8 @@ class Node:
 
     def is_busy(self, endpoint: str) -> bool:
         """Return whether the node at an endpoint is silent while its connection is intact."""
-        return self.known(endpoint) in self.busy_peers
+        conversation = self.known(endpoint)
+        return conversation is not None and conversation.session.busy
 
     def hang_up(self, endpoint: str, reason: str) -> None:
         """End the session with the node at an endpoint, if there is one, as if the link was
@@ -227,6 +232,7 @@ class Node:
         was_up = conversation.was_up
         del self._by_nonce[session.own_nonce]
         del self._inbound[session.own_nonce]
+        self.busy_peers.pop(conversation, None)
         link = conversation.link
         if link.candidate is conversation:
             link.candidate = None
@@ -240,12 +246,25 @@ class Node:
             self._forget(link)
 
     def _report_down(self, conversation: Conversation, reason: str, unknown: int) -> None:
-        link, peer = conversation.link, conversation.session.peer
-        name = peer.name if peer is not None else link.expected
-        node = f"{name}@{link.endpoint}" if name else link.endpoint
-        down = LinkDown(node, 0 if peer is None else peer.incarnation, reason, unknown)
+        down = LinkDown(*_peer_of(conversation), reason, unknown)
         if self.log.down(down):
             self.system.events.publish(down)
+
+    def _report_busy(self, conversation: Conversation) -> None:
+        """Report that a peer has become busy or responsive, if it has."""
+        session, now = conversation.session, self._clock()
+        if session.busy == (conversation in self.busy_peers):
+            return
+        if not session.busy:
+            silent_s = now - self.busy_peers.pop(conversation)
+            responsive = LinkResponsive(*_peer_of(conversation), silent_s)
+            self.log.responsive(responsive)
+            self.system.events.publish(responsive)
+        elif conversation.was_up or conversation.dialling:
+            self.busy_peers[conversation] = now - session.silent_s(now)
+            busy = LinkBusy(*_peer_of(conversation))
+            self.log.busy(busy, self.settings.busy_s)
+            self.system.events.publish(busy)
 
     def _forget(self, link: Link) -> None:
         self._links.forget(link)
@@ -297,6 +316,8 @@ class Node:
             if conversation.steps:
                 conversation.take_steps()
             self.wake_by(session.wake_at)
+            if session.busy or self.busy_peers:
+                self._report_busy(conversation)
         if self._flushed is not None and not self._flushed.done() and self._idle:
             self._flushed.set_result(None)
 
@@ -315,7 +336,7 @@ class Node:
         for conversation in self.conversations():
             session = conversation.session
             if session.wake_at <= now + 1e-6:
-                session.tick(now)
+                session.tick(now, partial(_quiet_s, conversation))
                 self.pump(conversation)
         if now >= self._sweep_at:
             self._sweep_at = now + self.settings.heartbeat_s
@@ -358,3 +379,16 @@ class Node:
     def conversations(self) -> list[Conversation]:
         """Return all conversations."""
         return list(self._by_nonce.values())
+
+
+def _peer_of(conversation: Conversation) -> tuple[str, int]:
+    """Return `name@endpoint` and the incarnation of the peer, as far as they are known."""
+    link, peer = conversation.link, conversation.session.peer
+    name = peer.name if peer is not None else link.expected
+    node = f"{name}@{link.endpoint}" if name else link.endpoint
+    return node, 0 if peer is None else peer.incarnation
+
+
+def _quiet_s(conversation: Conversation) -> float:
+    channel = conversation.link.heard_by if conversation.was_up else conversation.channel
+    return math.inf if channel is None else channel.quiet_s()

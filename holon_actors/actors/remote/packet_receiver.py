@@ -141,6 +141,7 @@ class PacketReceiver:
         try:
             ready = session.received(packet, now)
             if session.phase is Phase.UP:
+                conversation.link.heard_by = channel
                 if channel is conversation.channel:
                     conversation.channel_received_at = now
                 else:

@@ -13,6 +13,9 @@ Rules:
   time, they end up with the same pair of nonces.
 - Any packet is a sign of life. A peer is lost if it is silent for `silence_beats` heartbeats,
   starts a new session, or reports that it does not know this session (GONE).
+- A silent peer is busy instead of lost, for at most `busy_s`, while its connection shows that its
+  process runs. A busy peer reads nothing, so no packet is sent to it again, and pings become rare.
+  The same holds for a peer that does not complete the handshake.
 - OVER is final. A new session has new nonces, and its packets are numbered from 1.
 
 Pure: packets and times are arguments, and the caller fetches the packets to send. Random numbers
@@ -60,6 +63,12 @@ _HELLOS_MAX = 8
 _LATE_PART = 0.25
 # The least time that an opening session then has left, as a part of the heartbeat.
 _GRACE_PART = 0.5
+# The shortest time between two looks at the connection of a busy peer, in seconds.
+_CHECK_MIN_S = 0.005
+
+
+def _no_connection() -> float:
+    return math.inf
 
 
 class Session:
@@ -68,6 +77,7 @@ class Session:
     """
 
     __slots__ = (
+        "_check_at",
         "_control",
         "_hello_at",
         "_hello_s",
@@ -81,6 +91,8 @@ class Session:
         "_sent_at",
         "_settings",
         "_silence_s",
+        "_silent_since",
+        "busy",
         "orderly",
         "own_nonce",
         "peer",
@@ -106,6 +118,7 @@ class Session:
         self.peer: Greeting | None = None
         self.reason = ""  # why the session is over
         self.orderly = False  # the session was ended by BYE
+        self.busy = False  # the peer is silent, but its process runs
         self.wake_at = now + settings.opening_s  # when `tick` must be called, at the latest
         self._own_greeting = greeting
         self._hellos: dict[int, Greeting] = {}  # greetings by nonce, oldest first
@@ -122,7 +135,11 @@ class Session:
         self._hello_at = math.inf  # when the next HELLO is due
         self._hello_s = settings.heartbeat_s * _HELLO_PART
         self._ping_s = settings.heartbeat_s / _PINGS_PER_BEAT
-        self._silence_s = settings.heartbeat_s * settings.silence_beats
+        self._silence_s = settings.silence_s
+        # While the peer is busy: the time of its last packet, and of the next look at its
+        # connection.
+        self._silent_since = now
+        self._check_at = math.inf
 
     # --- actions of this end ---
 
@@ -169,6 +186,8 @@ class Session:
             if packet.to != self.own_nonce:
                 return []
             self._received_at = now
+            if self.busy:
+                self._become_responsive(now)
             return self._data(packet, now)
         if self.phase is Phase.OVER or packet.to != self.own_nonce:
             return []
@@ -190,8 +209,13 @@ class Session:
         if kind == packets.GONE:
             self._end(packet.text or "the peer no longer has a session with this node")
             return []
-        self._received_at = now
         return self._carried(packet, now)
+
+    def _become_responsive(self, now: float) -> None:
+        self.busy = False
+        if self.send_window.due is not None:
+            self.send_window.due = now + self._ping_s  # the peer is reading what was sent
+        self.wake_at = min(self.wake_at, now)  # for a ping
 
     def _accept(self, packet: Packet, now: float) -> bool:
         """Return whether a packet that carries this end's nonce brings the session up."""
@@ -229,6 +253,9 @@ class Session:
         self.wake_at = min(self.wake_at, now + self._ping_s)
 
     def _carried(self, packet: Packet, now: float) -> list[Packet]:
+        self._received_at = now
+        if self.busy:
+            self._become_responsive(now)
         if packet.kind == packets.DATA:
             return self._data(packet, now)
         send_window = self.send_window
@@ -295,48 +322,82 @@ class Session:
         self.send_window.sent(parcel, now)
         self._sent_at = now
         due = self.send_window.due
-        if due is not None and due < self.wake_at:
+        if due is not None and due < self.wake_at and not self.busy:
             self.wake_at = due
 
     # --- time ---
 
-    def tick(self, now: float) -> None:
-        """Do what is due at `now`, and set `wake_at` anew."""
+    def tick(self, now: float, quiet_s: Callable[[], float] = _no_connection) -> None:
+        """Do what is due at `now`, and set `wake_at` anew. `quiet_s` is that of the channel that
+        carried the peer's last packet, and is called only if the peer is silent.
+        """
         if self.phase is Phase.OVER:
             self.wake_at = math.inf
             return
         late = now - self.wake_at > _LATE_PART * self._settings.heartbeat_s
         if self.phase is Phase.OPENING:
-            self._tick_opening(now, late)
+            self._tick_opening(now, late, quiet_s)
         else:
-            self._tick_up(now, late)
-        self.wake_at = self._next_wake()
+            self._tick_up(now, late, quiet_s)
+        self.wake_at = self._next_wake(now)
 
-    def _tick_opening(self, now: float, late: bool) -> None:
+    def _tick_opening(self, now: float, late: bool, quiet_s: Callable[[], float]) -> None:
         opening_s = self._settings.opening_s
         if late:  # packets that the peer sent meanwhile are about to be read
             grace_s = _GRACE_PART * self._settings.heartbeat_s
             self._opened_at = max(self._opened_at, now + grace_s - opening_s)
+        dialling = self._hello_at < math.inf
         if now >= self._opened_at + opening_s:
-            self._end(
-                "no response" if self._hello_at < math.inf else "the handshake was not completed"
-            )
-        elif now >= self._hello_at:
+            reason = "no response" if dialling else "the handshake was not completed"
+            self._on_silence(now, quiet_s() if dialling or self._hellos else math.inf, reason)
+        if self.phase is Phase.OVER or now < self._hello_at:
+            return
+        if not self.busy:
             self._send_hello(now)
+        elif self._is_rare_ping_due(now):
+            self._send_hello(now)
+            self._sent_at = now
 
-    def _tick_up(self, now: float, late: bool) -> None:
+    def _tick_up(self, now: float, late: bool, quiet_s: Callable[[], float]) -> None:
         if late:
-            self._received_at = max(self._received_at, now - self._settings.heartbeat_s)
+            kept_s = min(self._settings.heartbeat_s, self._settings.alive_s)
+            self._received_at = max(self._received_at, now - kept_s)
         if now >= self._received_at + self._silence_s:
-            self._end(f"silent for {now - self._received_at:.3g} s")
+            self._on_silence(now, quiet_s(), f"silent for {self.silent_s(now):.3g} s")
+        if self.phase is Phase.OVER:
+            return
+        if self.busy:
+            if self._is_rare_ping_due(now):
+                self._ack(now)
             return
         self.send_window.tick(now)
         if now >= self._sent_at + self._ping_s:
             self._ack(now)
 
-    def _next_wake(self) -> float:
+    def _on_silence(self, now: float, quiet_s: float, reason: str) -> None:
+        """Decide whether a silent peer is busy or lost."""
+        settings = self._settings
+        if quiet_s >= (self._silence_s if self.busy else settings.alive_s):
+            self._end(reason)
+        elif self.silent_s(now) >= settings.busy_s:
+            self._end(f"{reason}: busy for longer than busy_s" if self.busy else reason)
+        else:
+            if not self.busy:
+                self.busy, self._silent_since = True, self._received_at
+            left_s = max(self._silence_s - quiet_s, _CHECK_MIN_S)
+            self._check_at = now + min(self._ping_s, left_s)
+
+    def _is_rare_ping_due(self, now: float) -> bool:
+        """The intervals double. Without any ping, two nodes that take each other for busy would
+        both wait.
+        """
+        return now - self._sent_at >= max(self._sent_at - self._silent_since, self._silence_s)
+
+    def _next_wake(self, now: float) -> float:
         if self.phase is Phase.OVER:
             return math.inf
+        if self.busy:
+            return self._check_at if self._check_at > now else now + self._ping_s
         if self.phase is Phase.OPENING:
             return min(self._opened_at + self._settings.opening_s, self._hello_at)
         times = [self._received_at + self._silence_s, self._sent_at + self._ping_s]
@@ -367,7 +428,7 @@ class Session:
 
     def silent_s(self, now: float) -> float:
         """Return the seconds since the last packet of the peer."""
-        return now - self._received_at
+        return now - (self._silent_since if self.busy else self._received_at)
 
     def unacknowledged(self) -> list[Parcel]:
         """Return the packets that are not known to have arrived, oldest first."""
@@ -392,6 +453,7 @@ class Session:
 
     def _end(self, reason: str, *, orderly: bool = False) -> None:
         self.phase = Phase.OVER
+        self.busy = False
         self.reason = reason
         self.orderly = orderly
         self.wake_at = -math.inf  # so that the node processes the end at once

@@ -23,6 +23,9 @@ class LinkSettings:
     # Must be below 2, so that a loss is noticed within two heartbeats. Each heartbeat consists of
     # four pings.
     silence_beats: float = 1.6
+    # A silent peer whose connection is intact is busy, not lost, for at most this long: it holds
+    # the GIL, or blocks its event loop. Larger: a deadlocked peer is noticed later. 0: never busy.
+    busy_s: float = 300.0
     # How long a peer may take to answer a HELLO before it counts as unreachable. None: two
     # heartbeats, but at least a second.
     connect_s: float | None = None
@@ -51,9 +54,24 @@ class LinkSettings:
             raise ConfigError(f"LinkSettings(heartbeat_s={self.heartbeat_s}): must be more than 0")
         if not 0.5 < self.silence_beats < 2:
             raise ConfigError(f"silence_beats={self.silence_beats}: must be between 0.5 and 2")
+        if not self.busy_s >= 0:
+            raise ConfigError(f"LinkSettings(busy_s={self.busy_s}): must be at least 0")
         for name, value in vars(self).items():
             if name.endswith(("_max", "_bytes", "_messages", "_packets")) and value < 1:
                 raise ConfigError(f"LinkSettings({name}={value}): must be at least 1")
+
+    @property
+    def silence_s(self) -> float:
+        """The time after which a silent peer is lost or busy, in seconds."""
+        return self.heartbeat_s * self.silence_beats
+
+    @property
+    def alive_s(self) -> float:
+        """The age up to which a sign of life on the connection makes a silent peer busy, in
+        seconds. A peer that stops just before its next ping has been quiet for longer when its
+        silence is noticed.
+        """
+        return 0.7 * self.silence_s
 
     @property
     def opening_s(self) -> float:

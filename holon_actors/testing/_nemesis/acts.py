@@ -70,6 +70,10 @@ class Pause(_OnNode):
     """Stop the node without its notice."""
 
 
+class Busy(_OnNode):
+    """Block the event loop of the node."""
+
+
 class Resume(_OnNode):
     """Continue the node."""
 
@@ -80,7 +84,8 @@ class Skew(_OnNode):
     drift: float
 
 
-Act: TypeAlias = Storm | Reset | Slow | Clog | Unclog | Crash | Restart | Pause | Resume | Skew
+NodeAct: TypeAlias = Crash | Restart | Pause | Busy | Resume | Skew
+Act: TypeAlias = Storm | Reset | Slow | Clog | Unclog | NodeAct
 
 _CALM = Storm((), "")
 
@@ -89,7 +94,7 @@ _CALM = Storm((), "")
 class NodesView:
     """The present state of the cluster."""
 
-    states: dict[str, str]  # node -> "up", "paused" or "crashed", in the order of creation
+    states: dict[str, str]  # node -> "up", "paused", "busy" or "crashed", oldest first
     restartable: Sequence[str]
 
     @property
@@ -131,6 +136,7 @@ class FaultPlanner:
         self._next("crash", plan.crash_every_s, now_ns, self._crash)
         self._next("pause", plan.pause_every_s, now_ns, self._pause)
         self._next("skew", plan.skew_every_s, now_ns, self._skew)
+        self._next("busy", plan.busy_every_s, now_ns, self._busy)
 
     @property
     def next_ns(self) -> int | None:
@@ -200,6 +206,14 @@ class FaultPlanner:
             return []
         return self._lasting(now_ns, "pause", plan.pause_lasts_s, Pause(node), Resume(node))
 
+    def _busy(self, now_ns: int, view: NodesView) -> list[Act]:
+        plan = self._plan
+        self._next("busy", plan.busy_every_s, now_ns, self._busy)
+        node = self._victim(view, "busy")
+        if node is None:
+            return []
+        return self._lasting(now_ns, "busy", plan.busy_lasts_s, Busy(node), Resume(node))
+
     def _skew(self, now_ns: int, view: NodesView) -> list[Act]:
         plan = self._plan
         self._next("skew", plan.skew_every_s, now_ns, self._skew)
@@ -262,7 +276,7 @@ class FaultPlanner:
         heappush(self._agenda, (time_ns, self._number, course))
 
     def _stream(self, fault: str) -> Stream:
-        return self._clock if fault in {"crash", "pause", "skew"} else self._net
+        return self._clock if fault in {"crash", "pause", "busy", "skew"} else self._net
 
     def _pair(self, view: NodesView, fault: str) -> tuple[str, str] | None:
         nodes = view.nodes

@@ -12,9 +12,11 @@ from typing import Protocol
 from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing._nemesis.acts import (
     Act,
+    Busy,
     Clog,
     Crash,
     FaultPlanner,
+    NodeAct,
     NodesView,
     Pause,
     Reset,
@@ -38,7 +40,7 @@ class FaultTarget(Protocol):
     """
 
     def states(self) -> dict[str, str]:
-        """Return the state of each node by name: "up", "paused" or "crashed"."""
+        """Return the state of each node by name: "up", "paused", "busy" or "crashed"."""
         ...
 
     def restartable(self) -> list[str]:
@@ -48,6 +50,7 @@ class FaultTarget(Protocol):
     def crash(self, name: str) -> None: ...
     def restart(self, name: str) -> object: ...
     def pause(self, name: str) -> None: ...
+    def busy(self, name: str) -> None: ...
     def resume(self, name: str) -> None: ...
     def skew(self, name: str, offset: float, drift: float | None) -> None: ...
 
@@ -116,7 +119,7 @@ class Nemesis:
             case _:
                 self._perform_on_node(act)
 
-    def _perform_on_node(self, act: Crash | Restart | Pause | Resume | Skew) -> None:
+    def _perform_on_node(self, act: NodeAct) -> None:
         match act:
             case Crash(node):
                 self._target.crash(node)
@@ -124,6 +127,8 @@ class Nemesis:
                 self._target.restart(node)
             case Pause(node):
                 self._target.pause(node)
+            case Busy(node):
+                self._target.busy(node)
             case Resume(node):
                 self._target.resume(node)
             case Skew(node, offset_s, drift):

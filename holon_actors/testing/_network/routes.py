@@ -43,6 +43,7 @@ class Route:
         self._report = report
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ns = 0
+        self.reset_ns = -1  # when the connection last broke
         self._refused: dict[SimChannel, None] = {}  # channels that wait for room, in order
 
     def send(self, channel: SimChannel, packet: SimPacket) -> bool:
@@ -99,7 +100,14 @@ class Route:
         if cut_off or transport is None:
             self._lost("cut off" if cut_off else "nobody listens")
         else:
-            _hand_over(transport, packet)
+            _hand_over(transport, packet, self._timing.now_ns)
+
+    @property
+    def passable(self) -> bool:
+        """True if frames can arrive: the link is not cut or held, and does not lose everything."""
+        link = self.link
+        is_held = link.held_until_ns > self._timing.now_ns
+        return not (is_held or link.profile.loss == 1 or self._blocked(link.from_, link.to))
 
     def lose(self, reason: str, receiver: SimTransport | None = None) -> None:
         """Drop the packets on their way to `receiver`, or without `receiver` all packets."""
@@ -120,9 +128,10 @@ class Route:
         self._report("dropped", self.link.from_, self.link.to, reason)
 
 
-def _hand_over(transport: SimTransport, packet: SimPacket) -> None:
+def _hand_over(transport: SimTransport, packet: SimPacket, now_ns: int) -> None:
     connection = packet.connection
     channel = transport.answering(connection) if packet.from_dialler else connection.dialled
+    channel.received_ns = now_ns
     transport.receiver.received(channel, list(packet.frames))
 
 

@@ -8,6 +8,7 @@ closed its transport are lost without an error, and the link layer has to notice
 
 from __future__ import annotations
 
+import math
 from contextvars import Context, copy_context
 from typing import TYPE_CHECKING
 
@@ -31,19 +32,24 @@ class SimConnection:
 class SimChannel:
     """An end of a connection."""
 
-    __slots__ = ("closed", "connection", "name", "transport", "user")
+    __slots__ = ("closed", "connection", "heard_ns", "name", "received_ns", "transport", "user")
 
     def __init__(self, name: str, transport: SimTransport) -> None:
         self.name = name
         self.user: str | None = None
         self.transport = transport
         self.closed = False
+        self.heard_ns = -math.inf  # when the other node was last found busy and reachable
+        self.received_ns = math.inf  # when the last frames arrived; infinity before the first
         self.connection: SimConnection
 
     def send(self, frames: Frames) -> bool:
         if self.closed or not self.transport.alive:
             return True  # the frames are lost, as with any peer that is gone
         return self.transport.network._send(self, frames)
+
+    def quiet_s(self) -> float:
+        return self.transport.network._quiet_s(self)
 
     def close(self) -> None:
         self.closed = True
@@ -72,6 +78,7 @@ class SimTransport:
         self.network = network
         self.node = node
         self.alive = False  # True from `start` until `close` or a crash
+        self.busy_until_ns = -math.inf  # infinity while the node is busy
         self.receiver: Receiver
         self.context: Context  # the context of the node, so that crashes and pauses apply
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
 import inspect
+import math
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, TypeAlias
 
@@ -18,25 +20,38 @@ from holon_actors.errors import ConfigError
 from holon_actors.testing._kernel.platform import SimPlatform
 from holon_actors.testing._loop.life import CRASHED, NODE, PAUSED, UP, Clock, Life
 from holon_actors.testing._loop.loop import SimLoop
+from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing.errors import UnknownNode
 
 __all__ = ["SimNodes", "Start"]
 
 _NS = 1_000_000_000
+_BUSY = "busy"
 
 Start: TypeAlias = Callable[[ActorSystem], "Awaitable[object] | object"]
 
 
-class CrashListener(Protocol):
-    """The parts of a run that have to know when a node has crashed."""
+class NodeListener(Protocol):
+    """The parts of a run that have to know when a node has crashed, or is busy."""
 
     def node_crashed(self, name: str, torn: bool) -> None: ...
+    def node_busy(self, name: str, busy: bool) -> None: ...
 
 
 class SimNode:
     """A node, with its name, options and present life."""
 
-    __slots__ = ("clock", "life", "lives", "name", "options", "start", "system")
+    __slots__ = (
+        "busy",
+        "busy_timer",
+        "clock",
+        "life",
+        "lives",
+        "name",
+        "options",
+        "start",
+        "system",
+    )
 
     life: Life
     system: ActorSystem
@@ -47,21 +62,23 @@ class SimNode:
         self.options = options
         self.clock = Clock()
         self.lives = 0
+        self.busy = False  # its life is paused, while its connections show that it runs
+        self.busy_timer: asyncio.TimerHandle | None = None
 
 
 class SimNodes:
     """The nodes of a run, oldest first."""
 
-    def __init__(self, loop: SimLoop, platform: SimPlatform, crash_listener: CrashListener) -> None:
+    def __init__(self, loop: SimLoop, platform: SimPlatform, listener: NodeListener) -> None:
         self._loop = loop
         self._platform = platform
-        self._crash_listener = crash_listener
+        self._listener = listener
         self._nodes: dict[str, SimNode] = {}
         self._closed = False
 
     def states(self) -> dict[str, str]:
-        """Return the state of each node by name: "up", "paused" or "crashed"."""
-        return {name: node.life.state for name, node in self._nodes.items()}
+        """Return the state of each node by name: "up", "paused", "busy" or "crashed"."""
+        return {name: _BUSY if node.busy else node.life.state for name, node in self._nodes.items()}
 
     def restartable(self) -> list[str]:
         """Return the nodes that have a `start`."""
@@ -103,9 +120,10 @@ class SimNodes:
         life = node.life
         if life.state is CRASHED or self._closed:
             return
+        self._end_busy(node)
         self._loop.crash(life)
         self._platform.recorder.note("crashed", name)
-        self._crash_listener.node_crashed(name, torn)
+        self._listener.node_crashed(name, torn)
         self._platform.waits.node_crashed(life, self._platform.foreign)
         system = node.system
         system.events._close()
@@ -131,15 +149,41 @@ class SimNodes:
         return node.system
 
     def pause(self, name: str) -> None:
-        """Stop a node, as a long garbage collection does, while time goes on."""
+        """Stop a node, as SIGSTOP does, while time goes on."""
         node = self._known(name)
-        if node.life.state is UP and not self._closed:
+        if (node.life.state is UP or node.busy) and not self._closed:
+            self._end_busy(node)
             self._loop.pause(node.life)
             self._platform.recorder.note("paused", name)
 
-    def resume(self, name: str) -> None:
-        """Continue a paused node. Callbacks that have become due run now."""
+    def busy(self, name: str, seconds: float | None = None) -> None:
+        """Block the event loop of a node that is up or busy, for `seconds` or until `resume`."""
         node = self._known(name)
+        if seconds is not None and not 0 <= seconds < math.inf:
+            raise ConfigError(f"seconds={seconds}: expected a finite number of at least 0, or None")
+        if not (node.life.state is UP or node.busy) or self._closed:
+            return
+        self._end_busy(node)
+        self._loop.pause(node.life)
+        node.busy = True
+        self._listener.node_busy(name, True)
+        self._platform.recorder.note("busy", name)
+        if seconds is not None:
+            timing = Timing(self._loop)
+            end_ns = timing.now_ns + round(seconds * _NS)
+            node.busy_timer = timing.call_at_ns(end_ns, self.resume, name, context=timing.neutral)
+
+    def _end_busy(self, node: SimNode) -> None:
+        if node.busy_timer is not None:
+            node.busy_timer.cancel()
+        if node.busy:
+            self._listener.node_busy(node.name, False)
+        node.busy, node.busy_timer = False, None
+
+    def resume(self, name: str) -> None:
+        """Continue a paused or busy node. Callbacks that have become due run now."""
+        node = self._known(name)
+        self._end_busy(node)
         if node.life.state is PAUSED:
             self._loop.resume(node.life)
             self._platform.recorder.note("resumed", name)

@@ -153,6 +153,10 @@ class SimulationRun:
         if name in self._disks:
             self._disks[name].crash(torn=torn)
 
+    def node_busy(self, name: str, busy: bool) -> None:
+        """Tell the network whether a node is busy."""
+        self.network._set_busy(name, busy)
+
     def _clock_ns(self) -> int:
         return round(self.loop.time() * 1e9)
 

@@ -189,7 +189,7 @@ class Blocked:
             run_in=copy_context(),
             settings=SETTINGS,
             receiver=self,
-            socket=lambda kind: self.socket,
+            socket=lambda kind, measured: self.socket,
         )
         dial_keys = DialKeys("there", b"their key", KeyPair(b"our key", b"our secret"))
         there, rng = TcpEndpoint("127.0.0.1", 9), random.Random(1)

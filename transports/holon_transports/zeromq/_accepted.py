@@ -4,6 +4,7 @@ socket.
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING
 
 from holon_transports.transport import Frames
@@ -58,6 +59,9 @@ class AcceptedChannel:
             self.pending = frames
             self._listener.wait_room(self)
         return True
+
+    def quiet_s(self) -> float:
+        return math.inf if self._listener is None else self._listener.quiet_s(self)
 
     def close(self) -> None:
         listener, self._listener = self._listener, None

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 
 import zmq
 
-__all__ = ["address_of", "hang_up", "is_open", "user_of"]
+__all__ = ["address_of", "duplicate", "hang_up", "is_open", "user_of"]
 
 
 def user_of(frame: zmq.Frame) -> str | None:
@@ -51,7 +51,14 @@ def hang_up(descriptor: int, endpoint: str) -> None:
 
 @contextmanager
 def _accepted(descriptor: int, endpoint: str) -> Iterator[socket.socket | None]:
-    """Yield a connection that `endpoint` accepted, or None if `descriptor` is no such connection.
+    """Yield a connection that `endpoint` accepted, or None if `descriptor` is no such one."""
+    with duplicate(descriptor) as connection:
+        yield connection if connection is not None and _is_at(connection, endpoint) else None
+
+
+@contextmanager
+def duplicate(descriptor: int) -> Iterator[socket.socket | None]:
+    """Yield the socket that has a descriptor, or None if there is none.
 
     The connection is used through a duplicate descriptor: the original belongs to libzmq, whose
     thread may close it at any time.
@@ -68,7 +75,7 @@ def _accepted(descriptor: int, endpoint: str) -> Iterator[socket.socket | None]:
         yield None
         return
     with connection:
-        yield connection if _is_at(connection, endpoint) else None
+        yield connection
 
 
 def _is_at(connection: socket.socket, endpoint: str) -> bool:

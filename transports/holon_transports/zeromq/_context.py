@@ -19,6 +19,10 @@ __all__ = ["TransportContext"]
 # An upper bound of what encryption adds to a frame; libzmq counts it towards the limit.
 _ENCRYPTION_BYTES = 64
 
+# libzmq converts the time to live of a received ping to milliseconds in 16 bits.
+_TTL_MAX_S = 65.0
+_MS_MAX = 2**31 - 1
+
 _PAUSE_S = 10.0
 _logger = logging.getLogger("holon_transports")
 
@@ -40,16 +44,20 @@ class TransportContext:
         self._number += 1
         return self._number
 
-    def socket(self, kind: int) -> zmq.Socket[bytes]:
-        """Return a new socket with the limits that all sockets of the transport have."""
+    def socket(self, kind: int, *, measured: bool) -> zmq.Socket[bytes]:
+        """Return a new socket with the limits that all sockets of the transport have. `measured`:
+        the kernel tells when its connections last received a byte.
+        """
         settings = self.settings
+        patience_s = None if measured else settings.unmeasured_patience_s
         socket = self.context.socket(kind)
-        socket.sndhwm = socket.rcvhwm = settings.sends_queued_max
+        socket.sndhwm = settings.sends_queued_max
+        socket.rcvhwm = settings.receives_queued_max or settings.sends_queued_max
         socket.maxmsgsize = settings.frame_bytes_max + _ENCRYPTION_BYTES
         socket.handshake_ivl = _ms(settings.handshake_s)
         socket.heartbeat_ivl = _ms(settings.probe_s)
-        socket.heartbeat_timeout = _ms(settings.probe_patience_s)
-        socket.heartbeat_ttl = _ms(settings.probe_s + settings.probe_patience_s)
+        socket.heartbeat_timeout = _ms(patience_s or settings.probe_patience_s)
+        socket.heartbeat_ttl = _ms(min(settings.probe_s + settings.probe_patience_s, _TTL_MAX_S))
         socket.tcp_keepalive = 1
         return socket
 
@@ -64,7 +72,7 @@ class TransportContext:
 
 
 def _ms(seconds: float) -> int:
-    return max(1, int(seconds * 1000))
+    return max(1, int(min(seconds * 1000, _MS_MAX)))
 
 
 class LimitedLog:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import math
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -22,9 +23,12 @@ from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._driver import Driver
 from holon_transports.zeromq._frames import NOW, content, receive_rest, send_frames, send_of
 from holon_transports.zeromq._identity import new_identity
+from holon_transports.zeromq._liveness import is_measured, traffic_of
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 
 __all__ = ["DialKeys", "DialledChannel"]
+
+_GREETING_BYTES = 64  # of ZMTP; with keys, more follows only if the peer has the expected key
 
 
 @dataclass(frozen=True)
@@ -58,7 +62,13 @@ class DialledChannel:
         self._reconnect_timer: asyncio.TimerHandle | None = None
         self._pause_s = transport_context.settings.reconnect_max_s * rng.uniform(0.5, 1.0)
         self._endpoint = endpoint
-        self._socket = _socket(transport_context, rng)
+        self._measured = is_measured(endpoint)
+        self._descriptor: int | None = None  # of the present connection
+        self._ready = False  # its handshake has succeeded
+        self._interrupted = False  # a connection has ended since the last frame
+        self._admitting = False  # the peer has the right key, and has yet to check this node's
+        self._admitting_at = -math.inf  # when that was last seen
+        self._socket = _socket(transport_context, rng, measured=self._measured)
         if dial_keys is not None:
             self._socket.curve_publickey = dial_keys.own_keys.public
             self._socket.curve_secretkey = dial_keys.own_keys.secret
@@ -86,6 +96,24 @@ class DialledChannel:
         finally:
             self._driver.sent()  # also after a failed send
         return True
+
+    def quiet_s(self) -> float:
+        descriptor = self._descriptor
+        if self._closed or self._interrupted:
+            return math.inf
+        if descriptor is not None and self._ready:
+            return traffic_of(descriptor).quiet_s if self._measured else 0.0
+        # The peer checks keys on its event loop. While that is blocked, handshakes get this far,
+        # time out and begin again.
+        now = self._transport_context.loop.time()
+        if (
+            self.user is not None
+            and self._measured
+            and descriptor is not None
+            and traffic_of(descriptor).received_bytes > _GREETING_BYTES
+        ):
+            self._admitting, self._admitting_at = True, now
+        return now - self._admitting_at
 
     def close(self) -> None:
         if not self._closed:
@@ -120,6 +148,7 @@ class DialledChannel:
             first = self._socket.recv(NOW, copy=False)
         except zmq.Again:
             return 0
+        self._interrupted = False
         if not first.more:
             body = content(first)
             self._receiver.received(self, [body])
@@ -139,14 +168,24 @@ class DialledChannel:
         return True
 
     def _on_event(self, event: SocketEvent) -> None:
-        if event.kind == zmq.EVENT_HANDSHAKE_SUCCEEDED:
+        if event.kind == zmq.EVENT_CONNECTED:
+            self._descriptor, self._admitting = event.value, False
+        elif event.kind == zmq.EVENT_HANDSHAKE_SUCCEEDED:
+            self._ready = True
             self._reported.clear()
         elif event.kind == zmq.EVENT_CONNECT_RETRIED:
             self._cancel_reconnect()
         elif event.kind == zmq.EVENT_DISCONNECTED:
+            self._connection_ended()
             self._reconnect_later()
+        elif event.kind == zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL and self._admitting:
+            return  # timed out; a rejected key is another event
         elif reason := refusal(event, with_keys=self.user is not None):
             self._report_broken(reason)
+
+    def _connection_ended(self) -> None:
+        self._interrupted |= self._ready
+        self._descriptor, self._ready = None, False
 
     def _reconnect_later(self) -> None:
         """Reconnect after a pause, unless libzmq does so by itself. After a protocol error or a
@@ -171,6 +210,7 @@ class DialledChannel:
 
     def _disconnect(self) -> None:
         self._cancel_reconnect()
+        self._connection_ended()
         try:
             self._socket.disconnect(self.name)
         except zmq.ZMQError as error:
@@ -184,9 +224,11 @@ class DialledChannel:
             self._receiver.broken(self, reason)
 
 
-def _socket(transport_context: TransportContext, rng: random.Random) -> zmq.Socket[bytes]:
+def _socket(
+    transport_context: TransportContext, rng: random.Random, *, measured: bool
+) -> zmq.Socket[bytes]:
     settings = transport_context.settings
-    socket = transport_context.socket(zmq.DEALER)
+    socket = transport_context.socket(zmq.DEALER, measured=measured)
     socket.routing_id = new_identity()
     socket.connect_timeout = int(settings.connect_s * 1000)
     # Many nodes dial a node that comes back. Random pauses keep them from connecting all at once.

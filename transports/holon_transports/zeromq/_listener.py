@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import math
 import socket as sockets
 import time
 from collections.abc import Collection
@@ -36,6 +37,7 @@ from holon_transports.zeromq._frames import (
 )
 from holon_transports.zeromq._identity import is_identity
 from holon_transports.zeromq._ipc import SocketFile, check_free, private_umask
+from holon_transports.zeromq._liveness import is_measured, traffic_of
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 from holon_transports.zeromq._zap import ZAP_DOMAIN
 
@@ -61,7 +63,10 @@ class Listener:
         self._channels: dict[bytes, AcceptedChannel] = {}
         self._without_room: dict[AcceptedChannel, None] = {}
         self._connection_count = ConnectionCount(self._settings.connections_max)
-        self._socket = _socket(transport_context, keys)
+        # The channel of each open connection that has delivered a frame, by descriptor.
+        self._owners: dict[int, AcceptedChannel] = {}
+        self._measured = is_measured(endpoint)
+        self._socket = _socket(transport_context, keys, measured=self._measured)
         self._send = send_of(self._socket)
         try:
             self.endpoint = bind(self._socket, endpoint)
@@ -110,9 +115,20 @@ class Listener:
         self._driver.wants_room = True
         self._probe_later()
 
+    def quiet_s(self, channel: AcceptedChannel) -> float:
+        """See `Channel.quiet_s`."""
+        if not self._is_connected(channel):
+            return math.inf
+        return traffic_of(channel.descriptor).quiet_s if self._measured else 0.0
+
+    def _is_connected(self, channel: AcceptedChannel) -> bool:
+        return self._owners.get(channel.descriptor) is channel
+
     def forget(self, channel: AcceptedChannel) -> None:
         """Remove a channel. If its peer sends again, it gets a new channel."""
         self._without_room.pop(channel, None)
+        if self._is_connected(channel):
+            del self._owners[channel.descriptor]
         if self._channels.get(channel.identity) is channel:
             del self._channels[channel.identity]
 
@@ -123,8 +139,12 @@ class Listener:
         for channel in list(self._channels.values()):
             if channel.active:
                 channel.active, channel.active_at = False, now
-            elif now - channel.active_at > self._settings.accepted_idle_s:
+            elif now - channel.active_at > self._idle_max_s(channel):
                 self._end(channel, "it has been idle for too long")
+
+    def _idle_max_s(self, channel: AcceptedChannel) -> float:
+        connected_s = self._settings.connected_idle_s if self._is_connected(channel) else None
+        return connected_s or self._settings.accepted_idle_s
 
     def disconnect_users(self, users: Collection[str]) -> None:
         """End all connections of users whose keys have changed or are not authorised any more."""
@@ -147,7 +167,9 @@ class Listener:
         if channel is None or (self._with_keys and user_of(first) != channel.user):
             return self._refuse(first)
         channel.active = channel.connected = True
-        channel.descriptor = first.get(_SOURCE)
+        descriptor = channel.descriptor = first.get(_SOURCE)
+        if self._owners.get(descriptor) is not channel:
+            self._claim(descriptor, channel)
         if not first.more:
             body = content(first)
             self._receiver.received(channel, [body])
@@ -161,6 +183,14 @@ class Listener:
         else:
             self._receiver.received(channel, frames)
         return size
+
+    def _claim(self, descriptor: int, channel: AcceptedChannel) -> None:
+        """Note the channel of a connection. Frames and events are queued apart: the frame may have
+        outlived its connection, and the end of the descriptor's last connection may be unread.
+        """
+        self._monitor.catch_up()
+        if is_open(descriptor, self.endpoint):
+            self._owners[descriptor] = channel
 
     def _refuse(self, first: zmq.Frame) -> int:
         skip_rest(self._socket, first)
@@ -187,7 +217,9 @@ class Listener:
     def _limit_channels(self) -> None:
         if len(self._channels) >= self._settings.connections_max:
             channels = self._channels.values()
-            longest_silent = min(channels, key=lambda c: (c.active, c.active_at))
+            longest_silent = min(
+                channels, key=lambda c: (self._is_connected(c), c.active, c.active_at)
+            )
             self._end(longest_silent, "there are too many other connections")
 
     def _on_event(self, event: SocketEvent) -> None:
@@ -200,6 +232,7 @@ class Listener:
                 self._warn("connections", "disconnected a caller: there are too many connections")
         elif event.kind == zmq.EVENT_DISCONNECTED:
             self._connection_count.closed(event.value)
+            self._owners.pop(event.value, None)
         elif reason := refusal(event, with_keys=self._with_keys):
             self._connection_count.refused()
             if event.kind != zmq.EVENT_HANDSHAKE_FAILED_AUTH:  # already logged by the `Gatekeeper`
@@ -259,8 +292,10 @@ class Listener:
             self._probe_later()
 
 
-def _socket(transport_context: TransportContext, keys: KeyPair | None) -> zmq.Socket[bytes]:
-    socket = transport_context.socket(zmq.ROUTER)
+def _socket(
+    transport_context: TransportContext, keys: KeyPair | None, *, measured: bool
+) -> zmq.Socket[bytes]:
+    socket = transport_context.socket(zmq.ROUTER, measured=measured)
     socket.router_mandatory = True
     # A peer that has lost its connection may reconnect before this node notices the loss.
     socket.router_handover = True

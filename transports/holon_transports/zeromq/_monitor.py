@@ -15,6 +15,7 @@ __all__ = ["Monitor", "SocketEvent", "refusal"]
 
 _WATCHED = (
     zmq.EVENT_ACCEPTED
+    | zmq.EVENT_CONNECTED
     | zmq.EVENT_DISCONNECTED
     | zmq.EVENT_CONNECT_RETRIED
     | zmq.EVENT_HANDSHAKE_SUCCEEDED
@@ -66,6 +67,12 @@ class Monitor:
         # The order matters: an event for a pair whose other end is closed would block for ever.
         self._watched.monitor(None, 0)
         self._driver.close(0)
+
+    def catch_up(self) -> None:
+        """Call `on_event` for all events that have happened so far."""
+        while self._take():
+            pass
+        self._driver.sent()  # like a send, this may hide a wake-up
 
     def _take(self) -> int:
         try:

@@ -20,6 +20,10 @@ class ZmqSettings:
     # memory for a slow peer, and its slowness is noticed later.
     sends_queued_max: int = 1_000
 
+    # The same for the receiving end alone. None: `sends_queued_max`. A connection whose queue is
+    # full reads nothing more, and so answers no pings.
+    receives_queued_max: int | None = None
+
     # Bytes of one frame; must exceed the largest message or buffer. libzmq allocates the size that
     # a peer announces, so a higher value lets a peer take more memory.
     frame_bytes_max: int = 256 * 1024 * 1024
@@ -35,6 +39,9 @@ class ZmqSettings:
     # layer. A higher value takes more memory for peers that come and go.
     accepted_idle_s: float = 60.0
 
+    # The same while the peer's connection is open. None: `accepted_idle_s`.
+    connected_idle_s: float | None = None
+
     # Seconds that a connection and its handshake may take. Higher values keep half-open connections
     # longer.
     connect_s: float = 2.0
@@ -45,10 +52,15 @@ class ZmqSettings:
     reconnect_first_s: float = 0.05
     reconnect_max_s: float = 1.0
 
-    # A connection that was idle for `probe_s` is probed, and ended if no answer comes within
-    # `probe_patience_s`.
+    # A connection is pinged every `probe_s`, and ended if no whole frame arrives within
+    # `probe_patience_s` after a ping.
     probe_s: float = 5.0
     probe_patience_s: float = 10.0
+
+    # Replaces `probe_patience_s` where the kernel does not tell when the last byte arrived: for
+    # ipc://, and outside of Linux. `Channel.quiet_s` notices a stopped peer there only after this
+    # time. None: `probe_patience_s`.
+    unmeasured_patience_s: float | None = None
 
     # Seconds that accepted frames may take to be sent after a close. A higher value makes exits
     # slower when peers do not read.
@@ -67,7 +79,7 @@ class ZmqSettings:
     def __post_init__(self) -> None:
         for field in fields(self):
             value = getattr(self, field.name)
-            if not value > 0:
+            if value is not None and not value > 0:
                 raise ConfigError(f"{field.name}={value!r}: must be above zero")
         if self.probe_patience_s <= self.probe_s:
             raise ConfigError("probe_patience_s must exceed probe_s")

@@ -33,6 +33,8 @@ from holon_transports.zeromq.settings import ZmqSettings
 
 __all__ = ["ZmqTransport"]
 
+_BLOCKED_S = 5.0  # housekeeping that is later than this shows that the event loop was blocked
+
 
 class ZmqTransport:
     """The ZeroMQ `Transport` of one node.
@@ -130,14 +132,17 @@ class ZmqTransport:
             self._settings.housekeeping_s,
             self._run_housekeeping,
             transport_context,
+            transport_context.loop.time(),
             context=transport_context.run_in,
         )
 
-    def _run_housekeeping(self, transport_context: TransportContext) -> None:
+    def _run_housekeeping(self, transport_context: TransportContext, since: float) -> None:
         self._schedule_housekeeping(transport_context)
         now = transport_context.loop.time()
-        for listener in self._listeners:
-            listener.run_housekeeping(now)
+        # After this loop was blocked, peers whose frames are still unread would count as idle.
+        if now - since < self._settings.housekeeping_s + _BLOCKED_S:
+            for listener in self._listeners:
+                listener.run_housekeeping(now)
         if self._authority is not None:
             self._apply_key_changes(self._authority.changes())
 

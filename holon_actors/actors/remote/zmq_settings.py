@@ -1,0 +1,31 @@
+"""The settings with which the ZeroMQ transport tells a busy peer from a lost one."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from holon_transports.zeromq import ZmqSettings
+
+from holon_actors.actors.remote.datagrams import UNREAD_MAX
+from holon_actors.actors.remote.settings import LinkSettings
+
+__all__ = ["zmq_settings"]
+
+# The longest time that one frame may take, in seconds: the largest frame at 75 Mbit/s.
+_FRAME_S = 30.0
+
+
+def zmq_settings(links: LinkSettings) -> ZmqSettings:
+    """Return the transport's settings for a node with these link settings."""
+    defaults = ZmqSettings()
+    # What a peer sends before it notices that this node is busy: a window of packets, the
+    # acknowledgements of one, and datagrams. libzmq may use only half of a queue.
+    unread = 2 * links.window_packets + UNREAD_MAX + defaults.sends_queued_max
+    return replace(
+        defaults,
+        probe_s=min(defaults.probe_s, links.alive_s / 4),
+        probe_patience_s=max(_FRAME_S, links.silence_s),
+        unmeasured_patience_s=links.alive_s if links.busy_s else None,
+        receives_queued_max=2 * unread,
+        connected_idle_s=defaults.accepted_idle_s + max(links.busy_s, links.silence_s),
+    )
