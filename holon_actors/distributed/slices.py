@@ -9,7 +9,7 @@ from typing import Any
 
 from holon_actors.distributed.errors import NotPartitionable
 
-__all__ = ["check_partitionable", "join", "join_neighbours", "joining"]
+__all__ = ["check_partitionable", "join", "join_neighbours", "joining", "sliced"]
 
 COPY_BYTES = 4 * 2**20  # at a time: a few milliseconds, or 30 if the memory was never used
 JOIN_BYTES = 2**20  # slices this large are worth a call of their own, without a copy
@@ -26,6 +26,14 @@ def check_partitionable(data: Any, name: str) -> int:
             " a list, a tuple, a string, bytes or an array, or map() for single items"
         ) from error
     return count
+
+
+def sliced(data: Any, start: int, stop: int) -> Any:
+    """Return the elements or rows from `start` to `stop`, by position. A range gives a list."""
+    if type(data) is list:
+        return data[start:stop]
+    piece = getattr(data, "iloc", data)[start:stop]
+    return list(piece) if isinstance(piece, range) else piece
 
 
 def join(parts: Sequence[Any]) -> Any:

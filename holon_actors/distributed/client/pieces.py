@@ -9,18 +9,13 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.distributed.packed import Packed, pack, pack_parts, size_of
+from holon_actors.distributed.slices import sliced
 
 __all__ = ["PIECE_BYTES_MAX", "packed_items", "packed_others", "slice_size", "sliced"]
 
 PIECE_BYTES_MAX = 4 * 2**20
 _PIECES = 256  # of a sequence, if it is long enough
 _SAMPLE = 16
-
-
-def sliced(data: Any, start: int, stop: int) -> Any:
-    """Return a slice that can be sent: that of a range is a list."""
-    piece = data[start:stop]
-    return list(piece) if isinstance(piece, range) else piece
 
 
 def slice_size(data: Any, count: int) -> tuple[int, int]:

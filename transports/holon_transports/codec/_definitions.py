@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports.codec._checks import ANYTHING, Check
 from holon_transports.codec._shapes import Shape
+from holon_transports.codec.adapters import adapter_named
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError
@@ -72,10 +73,14 @@ def maker_of(definition: Definition) -> Maker:
     is unknown here or does not match the definition.
     """
     name = definition.name
-    cls = REGISTRY.find(name)
-    if cls is None:
-        raise CodecError(_unknown(name), message=name)
-    shape = REGISTRY.shape(cls)
+    shape = adapter_named(name, definition.kind)
+    if shape is None:
+        cls = REGISTRY.find(name)
+        if cls is None:
+            raise CodecError(_unknown(name), message=name)
+        shape = REGISTRY.shape(cls)
+    else:
+        name = shape.name
     if shape.kind != definition.kind:
         raise CodecError(
             f"a {definition.kind} was sent, a {shape.kind} is known here", message=name
@@ -84,7 +89,7 @@ def maker_of(definition: Definition) -> Maker:
     known = tuple(field.name for field in shape.fields)
     slots = [_Slot(field, shape.checks.get(field)) for field in definition.fields]
     if shape.positional and definition.fields == known:
-        return _by_position(name, cls, slots)
+        return _by_position(name, shape.cls, slots)
     return _by_name(name, shape, slots)
 
 

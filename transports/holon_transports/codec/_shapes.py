@@ -44,6 +44,7 @@ class Shape:
     build: Callable[[dict[str, Any]], Any]
     positional: bool = False  # the constructor takes the fields by position, in their order
     checked: bool = True  # by the field's type hints; False: `build` checks
+    hints: dict[str, Any] | None = None  # of the fields, if they are not those of the class
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -64,7 +65,9 @@ class Shape:
         """Compile the checks again from the type hints as they can be resolved now. A class that is
         only sent may name a class that is defined later.
         """
-        hints = resolved_hints(self.cls)[0] if self.checked else {}
+        hints = self.hints
+        if hints is None:
+            hints = resolved_hints(self.cls)[0] if self.checked else {}
         return {
             field.name: check_of(hints[field.name]) if field.name in hints else ANYTHING
             for field in self.fields

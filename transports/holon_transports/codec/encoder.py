@@ -17,6 +17,7 @@ from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._lowering import LOWERERS, SIMPLE, lowerer_for
 from holon_transports.codec._marks import PACKED, Code
 from holon_transports.codec._shapes import Shape
+from holon_transports.codec.adapters import adapter_for, sent_name
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.run import RunKind, kind_of, kind_of_values
@@ -242,16 +243,17 @@ class Encoder:
         known = self._known.get(cls)
         if known is not None or cls in self._lowerers or self._is_reference(cls):
             return known
-        if REGISTRY.name_of(cls) is None:
-            return None
-        shape = REGISTRY.shape(cls)
+        shape, kind = adapter_for(cls), None
+        if shape is None:
+            if REGISTRY.name_of(cls) is None:
+                return None
+            shape, kind = REGISTRY.shape(cls), self.run_kind(cls)
         self._check_definition(shape)
-        kind = self.run_kind(cls)
         take = None if kind is None else kind.take
         known = _Known(len(self._known) + 1, shape.read, shape, take)
         names = [field.name for field in shape.fields]
         optional = [index for index, field in enumerate(shape.fields) if field.optional]
-        definition = {known.class_id: [shape.name, shape.kind, names, optional]}
+        definition = {known.class_id: [sent_name(shape), shape.kind, names, optional]}
         self._new[cls] = self._packer.pack(definition)
         self._known[cls] = known
         self._names_size += shape.names_size

@@ -1,0 +1,33 @@
+"""Lets `Ok` and `Err` be sent between processes. The codec imports this module at their first use.
+
+The exception of an `Err` is sent like one that was raised: see `actors.remote.error_codec`.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holon_transports import CodecError
+from holon_transports.codec.adapters import adapter, shape_of
+
+from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.flows.results import Err, Ok
+from holon_actors.util.wire_names import stable_name
+
+__all__ = ["ADAPTERS"]
+
+
+def _described(outcome: Err) -> list[Any]:
+    error: object = outcome.error
+    if not isinstance(error, BaseException):
+        raise CodecError(f"an Err must contain an exception, not a {type(error).__name__}")
+    return [describe(error)]
+
+
+def _err(error: list[Any]) -> Err:
+    rebuilt = rebuild(error)
+    assert isinstance(rebuilt, Exception)
+    return Err(rebuilt)
+
+
+ADAPTERS = (shape_of(Ok, stable_name(Ok)), adapter(Err, stable_name(Err), _described, _err))

@@ -1,0 +1,98 @@
+"""Finds the adapters: shapes for classes of Python, Holon and libraries that need no registration.
+
+An adapted value is sent like a message, and not with a mark of its own. A node that lacks the
+adapter therefore rejects that one value and names its class, where an unknown mark would cost it
+the whole frame. Adapters are imported at their first use, and only from the table in this module.
+"""
+
+from __future__ import annotations
+
+import inspect
+import typing
+from collections.abc import Callable
+from functools import lru_cache
+from importlib import import_module
+from typing import Any
+
+from holon_transports.codec._shapes import Field, Shape, shape_of
+from holon_transports.errors import CodecError
+
+__all__ = ["adapter", "adapter_for", "adapter_named", "imported", "sent_name", "shape_of"]
+
+_KIND = "adapted"
+# Part of the name on the wire, since the name is all that an earlier release shows in its error.
+_FOR_EARLIER_RELEASES = " (upgrade Holon to receive it)"
+_OUTCOMES = "holon_actors.flows.results"
+_OK = f"{_OUTCOMES}.Ok"  # earlier releases have sent it as a registered dataclass
+
+# The module whose `ADAPTERS` has the classes of a package or module.
+_PROVIDERS = {
+    # An `Err` needs the errors of actors, which are in a layer above the transports.
+    _OUTCOMES: "holon_actors.runtime.outcome_adapters",
+}
+
+_INSTALL = {"pyarrow": "'holon-actors[tables]'"}
+
+
+def adapter(
+    cls: type, name: str, read: Callable[[Any], list[Any]], build: Callable[..., Any]
+) -> Shape:
+    """Return the shape of a class. Its fields are the parameters of `build`, whose type hints are
+    checked before it is called. `read` returns their values in a new list.
+    """
+    parameters = inspect.signature(build).parameters.values()
+    fields = tuple(Field(each.name, each.default is not each.empty) for each in parameters)
+    hints = typing.get_type_hints(getattr(build, "func", build))
+    return Shape(cls, name, _KIND, fields, read, lambda values: build(**values), hints=hints)
+
+
+@lru_cache(1024)
+def adapter_for(cls: type) -> Shape | None:
+    """Return the adapter of exactly this class, or None. An adapter for a base class serves the
+    subclasses that its own library defines, if that library is pyarrow.
+    """
+    package = cls.__module__.partition(".")[0]
+    provider = _PROVIDERS.get(cls.__module__) or _PROVIDERS.get(package)
+    if provider is None:
+        return None
+    adapters: tuple[Shape, ...] = imported(provider, f"sending a {cls.__qualname__}").ADAPTERS
+    served = cls.__mro__ if package == "pyarrow" else (cls,)  # it has a class for each data type
+    return next((shape for shape in adapters if shape.cls in served), None)
+
+
+def sent_name(shape: Shape) -> str:
+    """Return the name under which a class is defined in a session."""
+    return shape.name + _FOR_EARLIER_RELEASES if shape.kind == _KIND else shape.name
+
+
+def adapter_named(sent: str, kind: str) -> Shape | None:
+    """Return the adapter for a received definition, or None if it defines a message class. Raises
+    `CodecError` if the adapter or its library is missing.
+    """
+    if kind != _KIND and sent != _OK:
+        return None
+    return _named(sent.removesuffix(_FOR_EARLIER_RELEASES))
+
+
+@lru_cache(256)
+def _named(name: str) -> Shape:
+    provider = _PROVIDERS.get(name.rpartition(".")[0])
+    adapters: tuple[Shape, ...] = ()
+    if provider is not None:
+        adapters = imported(provider, f"receiving a {name}").ADAPTERS
+    for shape in adapters:
+        if shape.name == name:
+            return shape
+    raise CodecError(f"received a {name}, which this version of Holon does not know: upgrade it")
+
+
+def imported(module: str, purpose: str) -> Any:
+    """Import a module. Raises `CodecError`, which names the package to install."""
+    try:
+        return import_module(module)
+    except ImportError as error:
+        package = (error.name or module).partition(".")[0]
+        if package.startswith("holon_") or not isinstance(error, ModuleNotFoundError):
+            raise CodecError(f"{purpose} failed at an import: {error}"[:500]) from error
+        command = f"pip install {_INSTALL.get(package, package)}"
+        raise CodecError(f"{purpose} needs {package}, which is not installed: {command}") from error
