@@ -29,6 +29,7 @@ __all__ = ["Encoder"]
 Reference = tuple[type, Callable[[Any], str]]
 
 _PACKER_SIZE = 4096  # bytes; it grows. msgpack's default is large for one packer per session
+_PACKER_KEPT_MAX = 4 * 1024 * 1024  # bytes; a packer keeps the largest buffer that it ever had
 
 
 class _Known(NamedTuple):
@@ -55,20 +56,29 @@ class Encoder:
         reference: Reference | None = None,
         buffer_min: int = 16_384,
     ) -> None:
-        self.limits = limits or Limits()
+        self.set_limits(limits or Limits())
         self.buffer_min = buffer_min
         self.buffers: list[Buffer] = []
         self._reference = reference
-        wide = partial(_pack_large_int, self.limits.int_max)
-        self._packer = Packer(default=wide, strict_types=True, buf_size=_PACKER_SIZE)
         self._lowerers = dict(LOWERERS)
         self._known: dict[type, _Known] = {}
         self._run_kinds: dict[type, RunKind | None] = {}
-        self._depth_max = self.limits.depth_max
-        self._frame_max = self.limits.frame_max
         self._names_size = 0  # characters of all defined names
         self._new: dict[type, bytes] = {}  # definitions that the value being packed needs first
         self._first_buffer = 0  # index of the first buffer of the value being packed
+
+    def set_limits(self, limits: Limits) -> None:
+        """Apply other limits to the values that follow."""
+        self.limits = limits
+        self._depth_max = limits.depth_max
+        self._frame_max = limits.frame_max
+        # A value up to this size, without buffers, needs no further check.
+        self._small_max = min(limits.frame_max, limits.size_max, _PACKER_KEPT_MAX)
+        self._renew_packer()
+
+    def _renew_packer(self) -> None:
+        wide = partial(_pack_large_int, self.limits.int_max)
+        self._packer = Packer(default=wide, strict_types=True, buf_size=_PACKER_SIZE)
 
     @property
     def classes(self) -> int:
@@ -95,16 +105,25 @@ class Encoder:
                     if not SIMPLE.issuperset(map(type, fields)):
                         self._lower_fields(shape, fields, self._depth_max)
                 packed = self._packer.pack([*header, class_id, fields])
+            if len(packed) > _PACKER_KEPT_MAX:
+                self._renew_packer()
             if self._new:
                 packed = b"".join((*self._new.values(), packed))
-            if len(packed) > self._frame_max:
-                raise CodecError(f"{len(packed)} bytes: frame_max is {self._frame_max}")
+            if len(packed) > self._small_max or self.buffers:
+                self._check_size(len(packed), first_buffer)
         except Exception as error:  # properties and hashes of a value may raise anything
             self._forget(first_buffer)
             raise _error_for(error, type(value)) from error
         if self._new:
             self._new.clear()
         return packed
+
+    def _check_size(self, frame_size: int, first_buffer: int) -> None:
+        if frame_size > self._frame_max:
+            raise CodecError(f"{frame_size} bytes: frame_max is {self._frame_max}")
+        size = frame_size + sum(map(len, self.buffers[first_buffer:]))
+        if size > self.limits.size_max:
+            raise CodecError(f"{size} bytes in all: size_max is {self.limits.size_max}")
 
     def run_kind(self, cls: type) -> RunKind | None:
         """Return how values of a class are added to a `Run`, or None if a run never accepts them.
@@ -159,6 +178,7 @@ class Encoder:
     def _forget(self, first_buffer: int) -> None:
         """Undo the changes that a value has made to the session, as it is not sent."""
         del self.buffers[first_buffer:]
+        self._renew_packer()
         for cls in self._new:
             self._names_size -= self._known.pop(cls).shape.names_size
             self._lowerers.pop(cls, None)

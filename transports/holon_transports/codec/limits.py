@@ -11,6 +11,8 @@ __all__ = ["Limits"]
 # msgpack itself packs 511 levels, but a level takes up to seven frames of Python's stack.
 _DEPTH_CEILING = 100
 _INT32 = 2**31 - 1
+# msgpack's lengths have 32 bits. Separate buffers are not packed by it.
+_CEILINGS = {"frame_max": 2**32 - 1, "buffer_max": 2**63, "size_max": 2**63}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,6 +34,8 @@ class Limits:
     buffer_max: int = 1024 * 1024 * 1024
     # Separate buffers of one value; further ones are packed with the rest.
     buffers_max: int = 1024
+    # Bytes of one value, with all its buffers. Only the encoder checks it.
+    size_max: int = 1024**4
     # Message classes that a session may define. A higher value takes more memory per session: the
     # names in all definitions may have `definitions_max` times `name_max` characters.
     definitions_max: int = 1024
@@ -46,7 +50,7 @@ class Limits:
     def __post_init__(self) -> None:
         for field in fields(self):
             value = getattr(self, field.name)
-            if type(value) is not int or not 0 < value <= _INT32:
+            if type(value) is not int or not 0 < value <= _CEILINGS.get(field.name, _INT32):
                 raise ConfigError(f"{field.name} is {value!r}: must be an integer above 0")
         if self.depth_max > _DEPTH_CEILING:
             raise ConfigError(f"depth_max is {self.depth_max}: must be at most {_DEPTH_CEILING}")
