@@ -7,19 +7,29 @@ them, and a value that cannot travel is noticed where it was made.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pickle import PickleBuffer
 from typing import Any
 
 from holon_transports import CodecError
-from holon_transports.codec import Decoder, Encoder, Limits
+from holon_transports.codec import Decoder, Encoder
 
 from holon_actors.actors import message
+from holon_actors.actors.remote.large_messages import UNSPLIT_LIMITS, VALUE_LIMITS
 
-__all__ = ["Packed", "pack", "pack_parts", "size_of", "unpack"]
+__all__ = ["PART_BYTES", "Packed", "detached", "pack", "pack_parts", "size_of", "unpack"]
 
-# An encoded value is a buffer of a link, which takes no more than 256 MiB. Results of slices may
-# have many more elements than what people send by hand.
-_LIMITS = Limits(frame_max=128 * 2**20, buffer_max=256 * 2**20, items_max=64 * 2**20)
+PART_BYTES = 16 * 2**20
+
+# Nodes of older releases take few buffers with a message. A value that is small enough for them
+# has the others in its content.
+_FEW_BUFFERS = replace(VALUE_LIMITS, buffers_max=UNSPLIT_LIMITS.buffers_max - 100)
+_FEW_BUFFERS_BYTES = 128 * 2**20
+
+# Making an encoder or a decoder takes longer than a small value does. One that has seen no message
+# class is as good as new, and is kept here while no thread uses it.
+_encoders: list[Encoder] = []
+_decoders: list[Decoder] = []
 
 
 @message(name="holon.work.Packed")
@@ -39,39 +49,79 @@ class Packed:
 
 
 def pack(value: Any) -> Packed:
-    """Encode a value. Raises `CodecError`. Do not change its arrays afterwards."""
-    encoder = Encoder(_LIMITS)
+    """Encode a value. Raises `CodecError`. Do not change its arrays afterwards, or see
+    `detached`.
+    """
+    try:
+        encoder = _encoders.pop()
+    except IndexError:
+        encoder = Encoder(VALUE_LIMITS)
     content = encoder.pack((), value)
-    return Packed(content, encoder.buffers or None)
+    buffers = encoder.take() or None
+    if not encoder.classes:
+        _encoders.append(encoder)
+    packed = Packed(content, buffers)
+    if buffers and len(buffers) > _FEW_BUFFERS.buffers_max and size_of(packed) < _FEW_BUFFERS_BYTES:
+        encoder = Encoder(_FEW_BUFFERS)
+        return Packed(encoder.pack((), value), encoder.buffers)
+    return packed
+
+
+def detached(packed: Packed) -> Packed:
+    """Return the same value with copies of the buffers that belong to the caller's arrays."""
+    buffers = packed.buffers
+    if not buffers:
+        return packed
+    return Packed(
+        packed.content, [each if type(each) is bytes else bytes(each) for each in buffers]
+    )
 
 
 def pack_parts(items: Any) -> Iterator[tuple[Packed, int]]:
-    """Yield items of a list or a slice in a row, encoded, with their number: all of them, or fewer
-    if they are too large together. Raises `CodecError` for the item after those that were yielded.
+    """Yield items of a list or a slice in a row, encoded, with their number. A part has at most
+    `PART_BYTES`, unless it is a single item. Raises `CodecError` for the item after those that were
+    yielded.
     """
-    if not len(items):  # it may be an array
+    count = len(items)  # it may be an array
+    if count <= 1:
+        if count:
+            yield pack(items), 1
         return
-    try:
-        packed = pack(items)
-    except CodecError:
-        if len(items) == 1:
-            raise
-    else:
-        yield packed, len(items)
-        return
-    half = len(items) // 2
-    yield from pack_parts(items[:half])
-    yield from pack_parts(items[half:])
+    # Encoding copies strings, so large ones are not first encoded all together.
+    size = len(items[0]) * count if type(items) is list and type(items[0]) is str else 0
+    if size <= PART_BYTES:
+        try:
+            packed = pack(items)
+        except CodecError:
+            size = 0
+        else:
+            size = size_of(packed)
+            if size <= PART_BYTES:
+                yield packed, count
+                return
+            del packed
+    step = max(1, count * PART_BYTES // size * 15 // 16 if size else count // 2)
+    step = min(step, (count + 1) // 2)  # few rounds also if one item has most of the size
+    for first in range(0, count, step):
+        yield from pack_parts(items[first : first + step])
 
 
 def unpack(packed: Packed) -> Any:
     """Return the value. Raises `CodecError`."""
-    decoder = Decoder(_LIMITS)
+    try:
+        decoder = _decoders.pop()
+    except IndexError:
+        decoder = Decoder(VALUE_LIMITS)
     (item,) = decoder.items(packed.content)
-    return decoder.value(item[0], item[1], packed.buffers or ())
+    value = decoder.value(item[0], item[1], packed.buffers or ())
+    if not decoder.classes:
+        _decoders.append(decoder)
+    return value
 
 
 def size_of(packed: Packed) -> int:
     """Return the size in bytes."""
-    buffers = packed.buffers or ()
-    return len(packed.content) + sum(memoryview(buffer).nbytes for buffer in buffers)
+    size = len(packed.content)
+    for buffer in packed.buffers or ():
+        size += memoryview(buffer).nbytes
+    return size

@@ -14,6 +14,8 @@ __all__ = ["ReceiveWindow"]
 _SACK_BITS = 64
 # In-order packets after which an acknowledgement is sent at once.
 _ACK_EVERY = 8
+# A packet of this size is acknowledged at once: a few of them fill the sender's window.
+_ACK_BYTES = 512 * 1024
 
 
 class ReceiveWindow:
@@ -56,7 +58,12 @@ class ReceiveWindow:
             ready.append(follower)
             self.expected += 1
         self._unacknowledged += 1
-        if self.early or self._unacknowledged >= _ACK_EVERY or len(ready) > 1:
+        if (
+            self.early
+            or self._unacknowledged >= _ACK_EVERY
+            or len(ready) > 1
+            or (packet.buffers and _size(packet) >= _ACK_BYTES)
+        ):
             self.due = now
         elif self.due is None:
             self.due = now + self._ack_delay_s

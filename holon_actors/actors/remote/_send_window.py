@@ -3,7 +3,7 @@
 Packets are sent again by the rules of TCP: at once when the peer reports that later packets have
 arrived (RFC 5681, 6675, with a tolerance for reordering), else when a timer expires (RFC 6298). A
 packet keeps its number and its bytes when it is sent again, so that the receiver can drop the
-duplicate.
+duplicate. A large packet gets more time, as resending it would delay all others.
 
 Pure: times are arguments.
 """
@@ -11,7 +11,7 @@ Pure: times are arguments.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from holon_transports.transport import Buffer
@@ -23,11 +23,14 @@ __all__ = ["Parcel", "SendWindow"]
 # A packet counts as lost when a packet with a number this much larger has arrived.
 _REORDER = 3
 _BACKOFF_MAX = 16
+# Bytes per second of the slowest network on which a large packet is not resent while in transit.
+_RATE_MIN = 1024 * 1024
 
 
 class Parcel:
     """The body of a packet, kept until the packet is acknowledged. `messages` is the number of
     messages in the packet. `contents` is opaque here: the sender uses it for dead letters.
+    `own_messages` and `own_size` are the shares of Holon's own protocols, see `flow_control`.
     """
 
     __slots__ = (
@@ -37,6 +40,8 @@ class Parcel:
         "frames",
         "messages",
         "number",
+        "own_messages",
+        "own_size",
         "parts",
         "sends",
         "sent_at",
@@ -55,6 +60,7 @@ class Parcel:
         self.buffers = buffers
         self.size = size  # bytes, buffers included
         self.messages = messages
+        self.own_messages = self.own_size = 0
         self.contents = contents
         self.number = 0
         self.frames: list[Buffer] | None = None  # as first sent
@@ -79,6 +85,8 @@ class SendWindow:
         "held_messages",
         "in_flight",
         "next_number",
+        "own_bytes",
+        "own_messages",
         "to_resend",
         "waiting",
     )
@@ -92,6 +100,8 @@ class SendWindow:
         # Invariant: the sums over all packets that are not acknowledged.
         self.held_messages = 0
         self.held_bytes = 0
+        self.own_messages = 0
+        self.own_bytes = 0
         self.next_number = 1  # the next number to assign; no packet has it or a larger one
         self._srtt_s: float | None = None
         self._rttvar_s = 0.0
@@ -120,7 +130,14 @@ class SendWindow:
         """Accept a packet for sending."""
         self.held_messages += parcel.messages
         self.held_bytes += parcel.size
+        if parcel.own_size or parcel.own_messages:
+            self.own_messages += parcel.own_messages
+            self.own_bytes += parcel.own_size
         self.waiting.append(parcel)
+
+    def split_waiting(self, split: Callable[[Parcel], Sequence[Parcel]]) -> None:
+        """Replace each packet that was not sent yet by its parts, which have the same sums."""
+        self.waiting = deque(part for parcel in self.waiting for part in split(parcel))
 
     def next(self) -> Parcel | None:
         """Return the packet to send now, or None. The caller confirms by `sent` that it was
@@ -174,6 +191,9 @@ class SendWindow:
             self._in_flight_bytes -= parcel.size
             self.held_messages -= parcel.messages
             self.held_bytes -= parcel.size
+            if parcel.own_size or parcel.own_messages:
+                self.own_messages -= parcel.own_messages
+                self.own_bytes -= parcel.own_size
             # After a repetition it is unknown which copy was acknowledged (Karn).
             if parcel.sends == 1:
                 self._measure(now - parcel.sent_at)
@@ -181,7 +201,7 @@ class SendWindow:
             self._backoff = 1
             self.due = now + self._rto_s() if in_flight else None
             if in_flight and ack < self._probe_until:
-                self._repeat_older(self._probe_until)
+                self._repeat_older(self._probe_until, now)
         if sack and in_flight:
             self._mark(ack, sack, now)
 
@@ -224,11 +244,20 @@ class SendWindow:
         self._probe_until = self.next_number
         self.due = now + self._rto_s()
 
-    def _repeat_older(self, until: int) -> None:
+    def _repeat_older(self, until: int, now: float) -> None:
+        """Resend the packets before `until`, but none that may still be in transit."""
         self._probe_until = 0
+        transit_s = 0.0
         for parcel in self.in_flight:
             if parcel.number < until and not parcel.arrived:
+                transit_s += self._transit_s(parcel)
+                if now - parcel.sent_at < transit_s:
+                    return
                 self._repeat(parcel)
+
+    def _transit_s(self, parcel: Parcel) -> float:
+        """Return how much longer than an ordinary packet this one may take."""
+        return max(0, parcel.size - 2 * self._settings.packet_bytes) / _RATE_MIN
 
     def _repeat(self, parcel: Parcel) -> None:
         if parcel not in self.to_resend:
@@ -242,9 +271,13 @@ class SendWindow:
         self._srtt_s += (rtt_s - self._srtt_s) / 8
 
     def _rto_s(self) -> float:
+        """Return the timeout of the oldest packet in flight."""
         heartbeat_s = self._settings.heartbeat_s
         if self._srtt_s is None:
             first_s = min(0.25, heartbeat_s / 4)
         else:
             first_s = max(self._rto_min_s, self._srtt_s + 4 * self._rttvar_s)
-        return min(first_s * self._backoff, max(heartbeat_s / 2, self._rto_min_s))
+        rto_s = min(first_s * self._backoff, max(heartbeat_s / 2, self._rto_min_s))
+        if self._in_flight_bytes > self._settings.packet_bytes:
+            rto_s += self._transit_s(self.in_flight[0]) * self._backoff
+        return rto_s

@@ -28,7 +28,10 @@ from holon_actors.actors.remote.address_compression import DecompressionTable
 from holon_actors.actors.remote.datagrams import Datagrams
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.incoming_sends import IncomingSends
+from holon_actors.actors.remote.large_messages import Assembly, received_limits
 from holon_actors.actors.remote.outbound import Outbound
+from holon_actors.actors.remote.own_messages import is_own
+from holon_actors.actors.remote.packets import PARTS
 from holon_actors.actors.remote.proxies import AskerProxy
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.traced_messages import tell_of, with_trace
@@ -42,6 +45,10 @@ if TYPE_CHECKING:
 
 __all__ = ["Conversation"]
 
+# With more own messages unacknowledged, replies count as users'. No protocol has that many in
+# flight: only a peer that keeps asking and does not acknowledge gets there.
+_OWN_MAX = 1_000_000
+
 
 class Conversation:
     """The envelopes, tables and channel of one session."""
@@ -51,6 +58,7 @@ class Conversation:
         "_up_waiters",
         "askers",
         "asks",
+        "assembly",
         "blocked",
         "channel",
         "channel_received_at",
@@ -89,7 +97,9 @@ class Conversation:
         self.reason = ""
         self.outbound = Outbound(node, session, self.wake, self._send_full_packet)
         self.tell = tell_of(self)
-        self.decoder = Decoder(node.limits, resolve=node.addresses.resolve)
+        limits = received_limits(node.limits)
+        self.decoder = Decoder(limits, resolve=node.addresses.resolve)
+        self.assembly = Assembly(limits)
         # The meanings of the peer's numbers: targets are actors of this node, sources are senders.
         self.targets: DecompressionTable[ActorRef[Any]] = DecompressionTable(
             node.settings.names_max
@@ -120,6 +130,15 @@ class Conversation:
         if self.channel is not None and not self.blocked and self.session.phase is Phase.UP:
             self.pump(self.clock())
 
+    def tell_always(self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None) -> None:
+        """See `flow_control`. The message joins no run, as a run is encoded too late to raise."""
+        outbound = self.outbound
+        source = 0 if sender is None else outbound.source(sender)
+        header: tuple[Any, ...] = (envelopes.TELL, outbound.target(ref), source)
+        if self.system._tracer is not None:
+            header = with_trace(self, header)
+        outbound.add_own(header, message, ([message], sender, ref))
+
     # --- asks ---
 
     def ask(
@@ -131,10 +150,11 @@ class Conversation:
         limit_s: float | None,
     ) -> int:
         """Send an ask, whose outcome resolves `answer`. Returns the number of the ask. Raises
-        `CodecError` and `MailboxFull`.
+        `CodecError`, and for a user's message `MailboxFull`.
         """
         outbound = self.outbound
-        if outbound.room <= 0:
+        own = is_own(type(message))
+        if outbound.room <= 0 and not own:
             outbound.check_room(ref)
         target = outbound.target(ref)
         source = 0 if sender is None else outbound.source(sender)
@@ -144,7 +164,7 @@ class Conversation:
         if self.system._tracer is not None:
             header = with_trace(self, header)
         try:
-            self._add_urgent(header, message)
+            self._add_urgent(outbound.add_own if own else outbound.add, header, message)
         except CodecError:
             del self.asks[number]
             raise
@@ -196,7 +216,9 @@ class Conversation:
         """Send STOP or KILL, which carry no message. They are never refused for want of room."""
         self.outbound.add((kind, self.outbound.target(ref)), drain)
 
-    def _add_urgent(self, header: tuple[Any, ...], message: Any) -> None:
+    def _add_urgent(
+        self, add: Callable[[tuple[Any, ...], Any], None], header: tuple[Any, ...], message: Any
+    ) -> None:
         """Add an envelope whose reply a caller awaits. The envelope is sent at once if no packet is
         in flight. Otherwise it waits for the end of the turn, and shares a packet with later
         envelopes (Nagle's algorithm).
@@ -208,11 +230,11 @@ class Conversation:
             or session.in_flight
             or self.blocked
         ):
-            outbound.add(header, message)
+            add(header, message)
             return
         outbound.flush_scheduled = True
         try:
-            outbound.add(header, message)
+            add(header, message)
         finally:
             outbound.flush_scheduled = False
         self.node.pump(self)
@@ -229,6 +251,16 @@ class Conversation:
             return
         try:
             self.outbound.add((envelopes.ANSWER, ask), value)
+        except CodecError as error:
+            self.fail(ask, error)
+
+    def answer_always(self, ask: int, value: Any) -> None:
+        """Send the reply to an ask of Holon's own protocols, also if the link is full."""
+        if self.over or self.session.send_window.own_messages > _OWN_MAX:
+            self.answer(ask, value)
+            return
+        try:
+            self.outbound.add_own((envelopes.ANSWER, ask), value)
         except CodecError as error:
             self.fail(ask, error)
 
@@ -314,6 +346,8 @@ class Conversation:
         self.was_up = True
         self.channel, self.channel_received_at = channel, now
         self.blocked = False
+        peer = self.session.peer
+        self.outbound.session_up(takes_parts=peer is not None and PARTS in peer.capabilities)
         self._release_up_waiters()
 
     def _release_up_waiters(self) -> None:
@@ -370,6 +404,7 @@ class Conversation:
         self.take_steps()
         self.targets.meanings.clear()
         self.sources.meanings.clear()
+        self.assembly.clear()
         for parcel in lost:
             for messages, sender, ref in parcel.contents:
                 for message in messages:

@@ -16,6 +16,7 @@ __all__ = [
     "FLUSH",
     "KILL",
     "NAME",
+    "PART",
     "RUN",
     "SEND",
     "SPAWN",
@@ -49,3 +50,6 @@ FLUSH: Final = 13
 # `traceparent` and `tracestate`, and then all of a TELL, ASK or SEND, which belongs to that trace.
 # To a node with the capability BAGGAGE, `baggage` may follow `tracestate` as a second line.
 TRACED: Final = 14
+# Whether the packet's last buffer ends a frame; whether this is the last part. See
+# `large_messages`.
+PART: Final = 15

@@ -1,29 +1,61 @@
-"""Flow control for Holon's own protocols, whose messages a full link must not drop."""
+"""Flow control for Holon's own protocols, whose messages a full link must not drop.
+
+A link keeps two counts. Users' messages have the limits of `LinkSettings` to themselves: beyond
+them `tell` gives dead letters and `ask` raises. Holon's own messages are always accepted, and their
+senders limit them. Own messages are those of `tell_always`, asks with a message class of one of
+Holon's protocols, and the replies to such asks (see `own_messages`).
+
+All functions are for the event loop's thread.
+"""
 
 from __future__ import annotations
 
 from typing import Any
 
-from holon_transports.codec import Limits
-
+from holon_actors.actors.errors import NodeUnreachable
+from holon_actors.actors.kernel.reasons import UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.remote.large_messages import MESSAGE_LIMITS
+from holon_actors.actors.remote.remote_ref import RemoteRef
 
 __all__ = ["MESSAGE_LIMITS", "has_room", "tell_always", "wait_room"]
 
-MESSAGE_LIMITS = Limits(buffers_max=900, buffer_max=256 * 1024 * 1024)
-
 
 def tell_always(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> None:
-    """Send a message as `tell` does, also if the link is full. The caller bounds what it has in
-    flight, by the rules of its protocol or with `has_room`.
+    """Send a message as `tell` does and in order with it, also if the link is full. The caller
+    bounds what it has in flight, by the rules of its protocol or with `has_room`.
+
+    Raises `CodecError` if the message cannot be serialized or is too large for the peer. Nothing
+    is sent then. If the peer is unreachable or gets lost, the message becomes a dead letter.
     """
-    ref.tell(message, sender)
+    if type(ref) is not RemoteRef:
+        ref.tell(message, sender)
+        return
+    assert ref.system._dispatcher.on_loop
+    conversation = ref._conversation
+    if conversation is None or conversation.over:
+        try:
+            conversation = ref._reach()
+        except NodeUnreachable:
+            ref.system.dead_letter(message, sender, ref, UNREACHABLE)
+            return
+    conversation.tell_always(ref, message, sender)
 
 
 def has_room(ref: ActorRef[Any]) -> bool:
-    """Return whether the link to an actor is below its buffer's limit. True for a local actor."""
-    return True
+    """Return whether the link to an actor is below its buffer's limit, counting all messages. True
+    for a local actor, and if there is no link.
+    """
+    if type(ref) is not RemoteRef:
+        return True
+    conversation = ref._link()
+    return conversation is None or conversation.outbound.has_room
 
 
 async def wait_room(ref: ActorRef[Any]) -> None:
-    """Wait until `has_room` is true, or the link is lost."""
+    """Wait until `has_room` is true, or the link is lost. Waiting callers resume one by one, in
+    order. Send before the next `await`, or others may take the room.
+    """
+    conversation = ref._link() if type(ref) is RemoteRef else None
+    if conversation is not None:
+        await conversation.outbound.turns.wait()

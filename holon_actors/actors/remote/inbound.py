@@ -26,7 +26,8 @@ from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.local import PathRef, is_protected
-from holon_actors.actors.remote.packets import Packet
+from holon_actors.actors.remote.own_messages import OwnAskerProxy, is_own
+from holon_actors.actors.remote.packets import DATA, Packet
 from holon_actors.actors.remote.proxies import AskerProxy
 from holon_actors.actors.remote.spawning import spawn_for_peer
 from holon_actors.trace_context import TraceContext, current_trace
@@ -46,6 +47,7 @@ class Inbound:
     __slots__ = (
         "_conversation",
         "_items",
+        "_joining",
         "_run",
         "_sends",
         "_sources",
@@ -64,6 +66,7 @@ class Inbound:
         self._run = conversation.decoder.run
         self._targets = conversation.targets.meanings
         self._sources = conversation.sources.meanings
+        self._joining = False  # the packet being processed was joined from parts
         self._sends = conversation.incoming_sends
         self._take: dict[int, Callable[[list[Any], Sequence[Buffer]], None]] = {
             envelopes.RUN: self._tell_all,
@@ -80,6 +83,7 @@ class Inbound:
             envelopes.SPAWN: self._spawn,
             envelopes.FLUSH: self._flush,
             envelopes.TRACED: self._traced,
+            envelopes.PART: self._part,
         }
 
     def packet(self, packet: Packet) -> None:
@@ -108,6 +112,16 @@ class Inbound:
             ref.tell(message, sender)
             if conversation.over:
                 return
+
+    def _part(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, ends_frame, is_last, _, _ = item
+        if self._joining:
+            raise RemoteProtocolError("a part within a part")
+        frames = self._conversation.assembly.add(buffers, ends_frame is True, is_last is True)
+        if frames is not None:
+            self._joining = True
+            self.packet(Packet(DATA, 0, 0, 0, 0, 0, memoryview(frames[0]), frames[1:]))
+            self._joining = False  # after an error the session is over
 
     def _tell_all(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, source, class_id, fields = item
@@ -208,7 +222,8 @@ class Inbound:
             most = conversation.node.settings.served_asks_max
             conversation.fail(number, MailboxFull(ref.address, most, "node"))
             return None, None
-        asker = AskerProxy(conversation, number, deadline)
+        proxy = OwnAskerProxy if is_own(type(message)) else AskerProxy
+        asker = proxy(conversation, number, deadline)
         conversation.askers[number] = asker
         return message, asker
 

@@ -3,6 +3,8 @@
 `tell` copies a message: its fields are added to an open run, which later messages of the same class
 join, or the message is encoded at once. All messages of a turn of the event loop share a packet, in
 order, unless the packet grows too large.
+
+`room` and `overfull` concern users' messages. Holon's own are counted apart: see `flow_control`.
 """
 
 from __future__ import annotations
@@ -19,9 +21,10 @@ from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.remote import envelopes
+from holon_actors.actors.remote import envelopes, large_messages
 from holon_actors.actors.remote._send_window import Parcel
 from holon_actors.actors.remote.address_compression import CompressionTable
+from holon_actors.actors.remote.own_messages import Turns
 from holon_actors.actors.remote.tell_run import CLOSED, TellRun
 from holon_actors.actors.remote.traced_messages import outside_traces
 
@@ -37,7 +40,8 @@ _TELL, _RUN = envelopes.TELL, envelopes.RUN
 Letters: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
 # Replies and orders are never refused for want of room. These limits, as multiples of the buffer,
 # apply to them: from the first on, replies are replaced by errors; at the second, the session ends.
-# An honest peer acknowledges what it receives, and stays far below.
+# An honest peer acknowledges what it receives, and stays far below. The second limit leaves out the
+# largest packet, as a single message may exceed it.
 _ANSWERS = 4
 _MOST = 8
 
@@ -54,6 +58,7 @@ class Outbound:
         "_count",
         "_counted",
         "_encoder",
+        "_largest",
         "_last_cls",
         "_last_ref",
         "_last_sender",
@@ -61,6 +66,8 @@ class Outbound:
         "_names",
         "_node",
         "_numbers",
+        "_own_bytes",
+        "_own_count",
         "_pack",
         "_packet_bytes",
         "_packet_full",
@@ -68,14 +75,17 @@ class Outbound:
         "_run",
         "_session",
         "_settings",
+        "_splits",
         "_system",
         "_waiters",
         "_wake",
+        "_window",
         "closed",
         "flush_scheduled",
         "overfull",
         "room",
         "single",
+        "turns",
     )
 
     def __init__(
@@ -88,6 +98,7 @@ class Outbound:
         self._node = node
         self._system = node.system
         self._session = session
+        self._window = session.send_window
         self._settings = node.settings
         self._packet_bytes = node.settings.packet_bytes
         self._wake = wake
@@ -105,7 +116,11 @@ class Outbound:
         self._parts: list[bytes] = []
         self._letters: list[Letters] = []
         self._bytes = 0
-        self._count = 0  # envelopes
+        self._count = 0  # envelopes of users
+        self._own_count = 0
+        self._own_bytes = 0  # among `_bytes`
+        self._largest = 0  # users' bytes in one packet, since the buffer was last below its limit
+        self._splits = False  # the peer is known to take large packets in parts
         # The open run, or CLOSED. It comes next in the packet, and nothing may overtake it.
         self._run = CLOSED
         # Recipient, class and sender of the last message in the packet that is in no run.
@@ -117,6 +132,7 @@ class Outbound:
         # How many more messages may be sent before any is acknowledged.
         self.room = node.settings.buffer_messages
         self._waiters: deque[asyncio.Future[None]] = deque()
+        self.turns = Turns(lambda: self.has_room)  # of Holon's own senders
 
     # --- envelopes ---
 
@@ -233,6 +249,25 @@ class Outbound:
         if not self.flush_scheduled:
             self._wake()
 
+    def add_own(self, header: tuple[Any, ...], value: Any, letters: Letters | None = None) -> None:
+        """Like `add`, for an envelope of Holon's own protocols. `letters` is for dead letters."""
+        if self._run is not CLOSED:
+            self.close_run()
+        part = self._pack(header, value)
+        before = self._bytes
+        self._parts.append(part)
+        self._bytes += len(part)
+        if self._buffers:
+            self._count_buffers()
+        self._own_bytes += self._bytes - before
+        self._own_count += 1
+        if letters is not None:
+            self._letters.append(letters)
+        if self._bytes >= self._packet_bytes or self._buffers:
+            self._after_large()
+        if not self.flush_scheduled:
+            self._wake()
+
     def send_ahead(
         self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None, pipeline: int
     ) -> None:
@@ -294,11 +329,14 @@ class Outbound:
 
     # --- packets ---
 
-    def _after_large(self) -> None:
-        """Count new buffers, and send the packet if it is full."""
+    def _count_buffers(self) -> None:
         for buffer in self._buffers[self._counted :]:
             self._bytes += memoryview(buffer).nbytes
         self._counted = len(self._buffers)
+
+    def _after_large(self) -> None:
+        """Count new buffers, and send the packet if it is full."""
+        self._count_buffers()
         if self._bytes >= self._packet_bytes or self._counted >= self._settings.packet_buffers:
             self.close_packet()
             self._packet_full()
@@ -310,19 +348,54 @@ class Outbound:
             return
         buffers = self._encoder.take()
         self._buffers = self._encoder.buffers
-        parcel = Parcel(self._parts, buffers, self._bytes, self._count, self._letters)
+        count = self._count + self._own_count
+        parcel = Parcel(self._parts, buffers, self._bytes, count, self._letters)
+        parcel.own_messages, parcel.own_size = self._own_count, self._own_bytes
+        users_bytes = self._bytes - self._own_bytes
         self._parts, self._letters = [], []
-        self._bytes = self._count = self._counted = 0
+        self._bytes = self._count = self._counted = self._own_bytes = self._own_count = 0
         self._last_ref = self._last_cls = self._last_sender = None
-        self.single = parcel.messages == 1
-        self._session.post(parcel)
-        messages, size = self._session.held
-        settings = self._settings
+        self.single = count == 1
+        if parcel.size > self._packet_bytes and self._splits:
+            for part in self._split(parcel):
+                self._session.post(part)
+        else:
+            self._session.post(parcel)
+        window, settings = self._window, self._settings
+        size = window.held_bytes - window.own_bytes
         if size >= settings.buffer_bytes:
             self.room = 0  # until some bytes are acknowledged
             self.overfull = size >= _ANSWERS * settings.buffer_bytes
-        if messages > _MOST * settings.buffer_messages or size > _MOST * settings.buffer_bytes:
+            self._largest = max(self._largest, users_bytes)
+        else:
+            self._largest = 0
+        if (
+            window.held_messages - window.own_messages > _MOST * settings.buffer_messages
+            or size - self._largest > _MOST * settings.buffer_bytes
+        ):
             self._session.abort("the send buffer is full: the peer acknowledges too slowly")
+
+    def _split(self, parcel: Parcel) -> list[Parcel]:
+        if not large_messages.needs_parts(parcel, self._settings):
+            return [parcel]
+        return large_messages.split(parcel, self._settings, self._pack)
+
+    def session_up(self, *, takes_parts: bool) -> None:
+        """Adapt to the peer, before the first packet is sent. Until now it was taken to accept
+        large messages. If it does not, and one is waiting, the session cannot continue: later
+        packets depend on the definitions in that one.
+        """
+        self.close_packet()
+        if takes_parts:
+            self._splits = True
+            self._window.split_waiting(self._split)
+            return
+        self._encoder.set_limits(large_messages.UNSPLIT_LIMITS)
+        for parcel in self._window.waiting:
+            objection = large_messages.objection_unsplit(parcel)
+            if objection is not None:
+                self._session.abort(objection)
+                return
 
     @property
     def has_unsent(self) -> bool:
@@ -333,13 +406,27 @@ class Outbound:
 
     def refresh_room(self) -> None:
         """Compute the room anew after an acknowledgement, and resume waiting senders."""
-        messages, size = self._session.held
-        settings = self._settings
+        window, settings = self._window, self._settings
+        messages = window.held_messages - window.own_messages
+        size = window.held_bytes - window.own_bytes
         full = size >= settings.buffer_bytes
         self.overfull = size >= _ANSWERS * settings.buffer_bytes
         self.room = 0 if full else settings.buffer_messages - messages - self._count
         if self._waiters and self.room > 0:
             self._admit(self.room)
+        if self.turns.waiting:
+            self.turns.resume()
+
+    @property
+    def has_room(self) -> bool:
+        """True if all messages together are below the limits of the buffer, or the session is
+        over.
+        """
+        window, settings = self._window, self._settings
+        return self.closed or (
+            window.held_bytes + self._bytes < settings.buffer_bytes
+            and window.held_messages + self._count + self._own_count < settings.buffer_messages
+        )
 
     @property
     def must_wait(self) -> bool:
@@ -377,4 +464,5 @@ class Outbound:
         self.closed = True
         self.room = 0
         self._admit(len(self._waiters))
+        self.turns.resume()
         return self._session.unacknowledged()

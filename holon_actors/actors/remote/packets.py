@@ -27,6 +27,7 @@ __all__ = [
     "GONE",
     "HEAD_BYTES",
     "HELLO",
+    "PARTS",
     "PROTOCOL",
     "REFUSE",
     "SEND_AHEAD",
@@ -46,7 +47,8 @@ PROTOCOL: Final = 3
 SEND_AHEAD: Final = "send-ahead"  # see `send_pipeline`; also FLUSH
 TRACES: Final = "traces"  # TRACED
 BAGGAGE: Final = "baggage"  # in TRACED
-CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE)  # of this release
+PARTS: Final = "parts"  # PART, and the larger limits of `large_messages`
+CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS)  # of this release
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until it is answered

@@ -68,6 +68,14 @@ class RemoteRef(ActorRef[Any]):
             conversation = self._conversation = self._node.reach(self._address)
         return conversation
 
+    def _link(self) -> Conversation | None:
+        """Return the conversation with the actor's node, if there is one."""
+        conversation = self._conversation
+        if conversation is None or conversation.over:
+            endpoint = self._address.endpoint
+            return None if endpoint is None else self._node.known(endpoint)
+        return conversation
+
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         run = self.run
         if (
@@ -238,11 +246,7 @@ class RemoteRef(ActorRef[Any]):
 
     def _remove_watcher(self, watcher: Cell) -> None:
         watcher._uncommon().watching.pop(self, None)
-        # Another reference with the same address may have added the watcher.
-        conversation = self._conversation
-        if conversation is None or conversation.over:
-            endpoint = self._address.endpoint
-            conversation = None if endpoint is None else self._node.known(endpoint)
+        conversation = self._link()  # another reference with this address may have added it
         if conversation is not None:
             conversation.watches.remove(self, watcher)
 
