@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from itertools import chain
+from typing import Any
 
+import numpy as np
 import pytest
 from holon_transports import CodecError
 
 from holon_actors.distributed import packed as module
-from holon_actors.distributed.packed import pack, pack_parts, size_of, unpack
-from tests.support.soak import SOAK
+from holon_actors.distributed.packed import detached, pack, pack_parts, size_of, unpack
+from tests.actors.remote.kit import Add, Total
 
 
 def test_results_of_a_slice_may_have_millions_of_elements() -> None:
@@ -18,14 +19,46 @@ def test_results_of_a_slice_may_have_millions_of_elements() -> None:
     assert unpack(pack(values)) == values
 
 
-def test_items_go_in_parts_that_are_small_enough(monkeypatch: pytest.MonkeyPatch) -> None:
-    unit = 2**20 if SOAK else 2**10
-    if not SOAK:
-        monkeypatch.setattr(module, "_LIMITS", replace(module._LIMITS, frame_max=128 * unit))
-    text = "x" * (50 * unit)
-    parts = [(count, size_of(packed)) for packed, count in pack_parts([text] * 5)]
-    assert [count for count, _ in parts] == [2, 1, 2]
-    assert all(size < 128 * unit for _, size in parts)
+@pytest.mark.parametrize(
+    "item", ["x" * 20_000, bytes(20_000), {"nested": ["x" * 20_000]}], ids=["str", "bytes", "dict"]
+)
+def test_a_part_is_small_unless_it_is_a_single_item(
+    monkeypatch: pytest.MonkeyPatch, item: Any
+) -> None:
+    monkeypatch.setattr(module, "PART_BYTES", 100_000)
+    items = [*[item] * 20, "x" * 500_000, *[item] * 20]
+    parts = list(pack_parts(items))
+    assert [each for packed, _ in parts for each in unpack(packed)] == items
+    assert [len(unpack(packed)) for packed, _ in parts] == [count for _, count in parts]
+    assert [count for packed, count in parts if size_of(packed) > 100_000] == [1]
+    assert len(parts) < 25
+
+
+def test_a_value_of_2_gib_passes_and_a_larger_one_raises_with_its_size() -> None:
+    mebibyte = np.zeros(2**20, "u1")
+    assert 0 < size_of(pack([mebibyte] * 2_048)) - 2**31 < 2**20
+    with pytest.raises(CodecError, match=r"22020\d+ bytes in all: size_max is 2164260864"):
+        pack([mebibyte] * 2_100)
+
+
+def test_a_moderate_value_has_no_more_buffers_than_older_nodes_pass_on() -> None:
+    value = [bytes(16_384)] * 1_000
+    packed = pack(value)
+    assert len(packed.buffers or ()) < 900
+    assert unpack(packed) == value
+
+
+def test_a_detached_value_does_not_change_with_its_array() -> None:
+    array = np.zeros(10_000)
+    packed = detached(pack([array]))
+    array[:] = 1
+    assert not unpack(packed)[0].any()
+
+
+def test_each_value_can_be_decoded_by_itself_whatever_was_encoded_before() -> None:
+    values = [1, Add(1), [bytes(20_000)], Add(2), Total(), [b"x" * 20_000], None]
+    packed = [pack(value) for value in values]
+    assert [unpack(each) for each in reversed(packed)] == values[::-1]
 
 
 def test_the_items_before_one_that_cannot_travel_are_there() -> None:

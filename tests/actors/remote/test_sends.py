@@ -151,7 +151,7 @@ def test_what_was_accepted_arrives_though_the_link_is_cut_at_once(flush: bool) -
 def test_each_message_is_accepted_before_the_next_where_a_node_knows_no_pipelines(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(node, "SEND_AHEAD", "something else")
+    monkeypatch.setattr(node, "CAPABILITIES", ())
 
     async def scenario(sim: Any, one: Any, two: Any) -> None:
         seen: list[Any] = []
