@@ -24,8 +24,10 @@ from holon_actors.actors import (
     SystemNotRunning,
 )
 from holon_actors.actors.remote.error_codec import rebuild
+from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
+from holon_actors.actors.remote.own_messages import is_undelivered
 from holon_actors.errors import ConfigError
-from holon_actors.flows import current_context
+from holon_actors.flows import FlowInputError, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.mesh.attempts import End, may_retry, outcome_of
 from holon_actors.mesh.balancing import Outcome, Pick
@@ -35,6 +37,7 @@ from holon_actors.mesh.errors import (
     NoHealthyEndpoint,
     ServiceNotFound,
     ServiceOverloaded,
+    note_may_have_run,
 )
 from holon_actors.mesh.messages import Answered, CallFlow, CancelCall
 from holon_actors.mesh.node_link import Check
@@ -73,6 +76,11 @@ class Calling:
     plain: bool = False  # for a caller without the classes of the result
     json: str = ""  # see `serving.Call`
     limit_s: float = 0.0  # the seconds from the begin to the deadline
+
+    def correct(self, error: Exception) -> None:
+        """Add to the error that ends the call whether an earlier attempt may have run."""
+        if self.lost and isinstance(error, _BEFORE_A_RUN):
+            note_may_have_run(error, "a node was lost during the call")
 
 
 class Caller:
@@ -153,18 +161,22 @@ class Caller:
 
     async def run(self, calling: Calling) -> Any:
         """Return the result of the flow, or raise its error."""
-        while True:
-            try:
-                pick = self.pick(calling)
-            except NoHealthyEndpoint:
-                pick = await self.pick_patiently(calling)
-            answered, end = await self._attempt(pick, calling)
-            if end.kind == "answered":
-                assert answered is not None
-                if end.reason == Code.KEY_IN_USE and await self._wait_for_key(calling, end):
-                    continue
-                return result_of(answered)
-            await self.check_retry(calling, pick, end)
+        try:
+            while True:
+                try:
+                    pick = self.pick(calling)
+                except NoHealthyEndpoint:
+                    pick = await self.pick_patiently(calling)
+                answered, end = await self._attempt(pick, calling)
+                if end.kind == "answered":
+                    assert answered is not None
+                    if end.reason == Code.KEY_IN_USE and await self._wait_for_key(calling, end):
+                        continue
+                    return result_of(answered)
+                await self.check_retry(calling, pick, end)
+        except Exception as error:
+            calling.correct(error)
+            raise
 
     async def _wait_for_key(self, calling: Calling, end: End) -> bool:
         """Wait until the answer of a call with the same key may be there. Returns False if that is
@@ -206,8 +218,26 @@ class Caller:
             found = calling.found = self._find(calling.service, calling.version, now)
             pick = found.balancer.pick(now, calling.hash_key, may_probe=not calling.at_most_once)
             assert pick is not None
+        if self._is_busy(pick.endpoint.instance):
+            pick = self._instead_of_busy(pick, calling, now)
         calling.sent_to = pick.endpoint.instance
         return pick
+
+    def _is_busy(self, instance: str) -> bool:
+        node = self.table.nodes.get(instance)
+        return node is not None and node.ref is not None and self.system.is_busy(node.ref)
+
+    def _instead_of_busy(self, pick: Pick, calling: Calling, now: float) -> Pick:
+        """Return a pick of a node that is not busy. If there is none, the busy node gets the
+        call.
+        """
+        found = calling.found
+        avoided = {*calling.tried, *filter(self._is_busy, found.offers)}
+        other = found.balancer.pick_except(now, calling.hash_key, avoided)
+        if other is None:
+            return pick
+        found.balancer.report(pick, Outcome.IGNORED, now)
+        return other
 
     async def pick_patiently(self, calling: Calling) -> Pick:
         """Return `pick(calling)`. If the last node is ending, wait for one that replaces it."""
@@ -260,24 +290,32 @@ class Caller:
         self, node: KnownNode, message: CallFlow, left_s: float, sender: ActorRef[Any] | None
     ) -> tuple[Answered | None, End]:
         """Ask a node to run the flow. If nobody waits any more, the node learns of it."""
+        ref = node.ref
+        if not has_room(ref):
+            deadline = self._time() + left_s
+            unsent = await _wait_for_link(ref, left_s)
+            if unsent is not None:
+                return None, unsent
+            left_s = deadline - self._time()
+            message.timeout_s = None if left_s == math.inf else left_s
         try:
-            answered = await node.ref.ask(message, timeout=left_s, sender=sender)
+            answered = await ref.ask(message, timeout=left_s, sender=sender)
         except asyncio.CancelledError:
-            node.ref.tell(CancelCall(message.number), sender)
+            tell_always(ref, CancelCall(message.number), sender)
             raise
         except AskTimeout as error:
-            node.ref.tell(CancelCall(message.number), sender)
-            return None, End("timed out", str(error), Outcome.FAILED)
+            tell_always(ref, CancelCall(message.number), sender)
+            outcome = Outcome.IGNORED if self.system.is_busy(ref) else Outcome.FAILED
+            return None, End("timed out", str(error), outcome)
         except (ActorNotFound, MailboxFull) as error:
+            if isinstance(error, MailboxFull) and getattr(error.address, "path", "") == "/":
+                # A node of an older release sends this instead of a result that fills its link.
+                return None, End("lost", str(error), Outcome.REFUSED)
             return None, End("not begun", str(error), Outcome.UNREACHABLE)
         except (ActorStopped, NodeUnreachable) as error:
             return None, End("lost", str(error), Outcome.UNREACHABLE)
         except CodecError as error:
-            what = "input" if error.message == _CALL else "result"
-            text = (
-                f"service {message.flow!r}, at {node.url}: the {what} cannot be serialized: {error}"
-            )
-            raise CodecError(text) from error
+            raise _unserializable(error, message.flow, node.url) from error
         return answered, outcome_of(answered.code, answered.retry_after_s)
 
     def message(self, calling: Calling, left_s: float, ahead: int = 0) -> CallFlow:
@@ -309,7 +347,7 @@ class Caller:
         calling.urls.append(pick.endpoint.address)
         if end.kind == "timed out":
             urls = dict.fromkeys(calling.urls)
-            raise CallTimeout(calling.service, "timed out without a response", urls)
+            raise CallTimeout(calling.service, _NO_RESPONSE, urls)
         found = calling.found
         calling.lost += end.kind == "lost"
         again = may_retry(end, calling.lost, at_most_once=calling.at_most_once)
@@ -347,10 +385,29 @@ class Caller:
 
 
 _SAME_S = 0.001
+_NO_RESPONSE = "timed out without a response; the flow may have run"
+# Errors that by themselves mean that the flow has not run.
+_BEFORE_A_RUN = (MeshError, FlowInputError, CodecError, SystemNotRunning)
 _CALL = wire_name(CallFlow)
 _OK = Code.OK.value
 _CODES = {code.value: code for code in Code}
 _GIVEN_UP = End("timed out", "given up", Outcome.IGNORED)
+
+
+async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> End | None:
+    """Wait for room on the link to a node. Returns the end of the attempt if it gets none."""
+    try:
+        async with asyncio.timeout(None if left_s == math.inf else left_s):
+            is_up = await wait_room(ref)
+    except TimeoutError:
+        return End("timed out", "the link was full", Outcome.IGNORED)
+    return None if is_up else End("not begun", "the link is down", Outcome.UNREACHABLE)
+
+
+def _unserializable(error: CodecError, flow: str, url: str) -> CodecError:
+    is_input = is_undelivered(error) or error.message == _CALL
+    what = "input" if is_input else "result"
+    return CodecError(f"service {flow!r}, at {url}: the {what} cannot be serialized: {error}")
 
 
 def _patience_s(left_s: float) -> float:
@@ -380,7 +437,16 @@ def _check_texts(**arguments: Any) -> None:
 def result_of(answered: Answered) -> Any:
     if answered.code == _OK:
         return answered.value
-    raise rebuild(answered.error)
+    raise of_flow(rebuild(answered.error), answered.code)
+
+
+def of_flow(error: BaseException, code: str) -> BaseException:
+    """Return the error of an answer. If a flow raised the error of a call of its own, that call may
+    have had no effect, but the flow has run.
+    """
+    if code == Code.FAILED.value and isinstance(error, MeshError):
+        note_may_have_run(error, "the called flow raised this error")
+    return error
 
 
 def missing_service(table: ServiceTable, name: str, version: str | None) -> MeshError:

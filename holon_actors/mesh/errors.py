@@ -13,14 +13,18 @@ __all__ = [
     "NoHealthyEndpoint",
     "ServiceNotFound",
     "ServiceOverloaded",
+    "note_may_have_run",
 ]
 
 
 @wire_named("holon_actors.mesh.errors.MeshError")
 class MeshError(HolonError):
     """Base class for the errors of calls to services. `service` is the service's name, and
-    `endpoints` lists the endpoints that were tried.
+    `endpoints` lists the endpoints that were tried. `may_have_run` is False only if the call had no
+    effect.
     """
+
+    may_have_run = False
 
     def __init__(self, service: str, text: str, endpoints: Iterable[str] = ()) -> None:
         self.service = service
@@ -30,6 +34,16 @@ class MeshError(HolonError):
         super().__init__(f"service {service!r}: {text}{tried}")
 
 
+def note_may_have_run(error: BaseException, why: str) -> None:
+    """Correct an error that by itself would mean that the call had no effect."""
+    text = f"the flow may have run: {why}"
+    if not isinstance(error, MeshError):
+        error.add_note(text)
+    elif not error.may_have_run:
+        error.may_have_run = True
+        error.args = (f"{error}; {text}",)
+
+
 @wire_named("holon_actors.mesh.errors.ServiceNotFound")
 class ServiceNotFound(MeshError, LookupError):
     """No known node offers the service, or none offers this version."""
@@ -37,13 +51,15 @@ class ServiceNotFound(MeshError, LookupError):
 
 @wire_named("holon_actors.mesh.errors.NoHealthyEndpoint")
 class NoHealthyEndpoint(MeshError, ConnectionError):
-    """All nodes that offer the service were unreachable or draining. The call had no effect."""
+    """The nodes that offer the service were unreachable, draining or lost during the call, and no
+    retry was possible. Unless `may_have_run` is True, the call had no effect.
+    """
 
 
 @wire_named("holon_actors.mesh.errors.ServiceOverloaded")
 class ServiceOverloaded(MeshError):
-    """The nodes rejected the call because they are overloaded. The call had no effect. Retry after
-    `retry_after` seconds.
+    """The nodes rejected the call because they are overloaded. Unless `may_have_run` is True, the
+    call had no effect. Retry after `retry_after` seconds.
     """
 
     def __init__(
@@ -56,3 +72,5 @@ class ServiceOverloaded(MeshError):
 @wire_named("holon_actors.mesh.errors.CallTimeout")
 class CallTimeout(MeshError, TimeoutError):
     """No response arrived in time. The flow may have run."""
+
+    may_have_run = True

@@ -42,6 +42,9 @@ class CallFlow:
     json: str = ""  # see `serving.Call`
     baggage: str = ""  # W3C `baggage`
     caller: str | None = None  # the identity; a node trusts its link peers
+    # No item of a stream is sent while the unread ones have this size. 0: the reader does not know
+    # `ConfirmItems`.
+    ahead_bytes: int = 0
 
 
 @dataclass(slots=True)
@@ -69,7 +72,7 @@ class CancelCall:
 
 @message(name="holon.mesh.Item")
 class Item:
-    """An item of a stream. One that cannot travel leaves a gap in the numbers."""
+    """An item of a stream. One that the reader cannot decode leaves a gap in the numbers."""
 
     value: Any
     number: int = 0  # from 0
@@ -80,6 +83,13 @@ class LastItem:
     """All items of a stream have been sent."""
 
     count: int
+
+
+@message(name="holon.mesh.ConfirmItems")
+class ConfirmItems:
+    """Send `ReadOn` as soon as the items that were sent so far have been read."""
+
+    count: int  # of these items
 
 
 @message(name="holon.mesh.ReadOn")

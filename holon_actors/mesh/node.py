@@ -17,7 +17,7 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context, current_context
 from holon_actors.flows.running import current_caller
-from holon_actors.mesh.caller import Caller, Calling
+from holon_actors.mesh.caller import Caller, Calling, of_flow
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
@@ -266,7 +266,7 @@ class MeshNode(FlowHost):
         if answer.code is Code.CANCELLED:
             raise asyncio.CancelledError
         if answer.error is not None:
-            raise answer.error
+            raise of_flow(answer.error, answer.code.value)
         return answer.value
 
     async def route(self, call: Call) -> Answer:

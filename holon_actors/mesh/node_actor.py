@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from itertools import count
@@ -11,20 +10,20 @@ from typing import Any, Protocol
 
 from holon_actors.actors import Actor, ActorRef, DeferredReply, Terminated
 from holon_actors.actors.remote.error_codec import describe
+from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
 from holon_actors.mesh.messages import (
     Answered,
     CallFlow,
     CancelCall,
     CheckHealth,
     Describe,
-    Item,
-    LastItem,
     Offers,
     ReadOn,
     Subscribe,
     Unsubscribe,
 )
 from holon_actors.mesh.plain_results import without_classes
+from holon_actors.mesh.stream_sender import StreamSender
 from holon_actors.mesh.views import with_schemas
 from holon_actors.serving import Answer, Call, Code, FlowServer
 from holon_actors.serving.last_notice import ListPeers
@@ -33,7 +32,6 @@ from holon_actors.trace_context import TraceContext
 __all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
 
 ACTOR_NAME = "mesh"
-_AHEAD_MAX = 1_000
 _Key = tuple[ActorRef[Any] | None, int]  # the caller, and the number of its call
 _OK = Code.OK.value  # each look at `value` costs a call
 
@@ -81,7 +79,7 @@ class NodeActor(Actor):
         self._node = node
         self._calls: dict[_Key, asyncio.Future[Any]] = {}
         self._keyed: set[asyncio.Future[Any]] = set()  # those with an idempotency key
-        self._rooms: dict[_Key, asyncio.Semaphore] = {}
+        self._streams: dict[_Key, StreamSender] = {}
         self._callers: set[ActorRef[Any]] = set()  # watched, as their calls end with them
         self._latest: ActorRef[Any] | None = None  # of these, as a look-up costs more
         self._unnamed = count(1)
@@ -101,11 +99,11 @@ class NodeActor(Actor):
                 if task is not None:
                     task.cancel()
             case ReadOn(number=number, count=items):
-                self._make_room((sender, number), items)
+                self._read_on((sender, number), items)
             case Subscribe() if sender is not None:
                 self._subscribers[sender] = None
                 self.watch(sender)
-                sender.tell(self._node.offers(), self.ref)
+                tell_always(sender, self._node.offers(), self.ref)
             case Unsubscribe() if sender is not None:
                 self._subscribers.pop(sender, None)
                 self.unwatch(sender)
@@ -129,7 +127,12 @@ class NodeActor(Actor):
 
     def _publish(self, offers: Offers) -> None:
         for subscriber in self._subscribers:
-            subscriber.tell(offers, self.ref)
+            tell_always(subscriber, offers, self.ref)
+
+    def _read_on(self, key: _Key, items: int) -> None:
+        stream = self._streams.get(key)
+        if stream is not None:
+            stream.read_on(items)
 
     def _forsake(self, gone: ActorRef[Any]) -> None:
         """Cancel the calls of a caller that is gone, except those that it may retry by a key."""
@@ -144,7 +147,8 @@ class NodeActor(Actor):
             if sender not in self._callers:
                 self._callers.add(sender)
                 self.watch(sender)
-        if message.key is None and not (message.ahead or message.route or message.plain):
+        is_simple = message.key is None and not (message.ahead or message.route or message.plain)
+        if is_simple and (sender is None or has_room(sender)):
             return self._begin_simple(message, sender)
         key = self._key(message, sender)
         task = self.system.loop.create_task(self._run(message, sender, self.defer_reply()))
@@ -207,51 +211,48 @@ class NodeActor(Actor):
         self, message: CallFlow, sender: ActorRef[Any] | None, reply: DeferredReply
     ) -> None:
         current_node.set(self._node)  # of this task, and of the flow that it runs
-        sent = count()
-        put = None
-        if message.ahead > 0 and sender is not None:
-            put = self._put_for(message, sender, sent)
+        stream = None
         try:
-            call = call_of(message)
-            if message.route or message.plain:
-                call.convert = without_classes
-            answer = await self._server.answer(call, put)
-            if answer.code is Code.NOT_FOUND and message.route:
-                answer = await self._node.route(call)
+            if message.ahead > 0 and sender is not None:
+                stream = StreamSender(message, sender, self.ref)
+                self._streams[sender, message.number] = stream
+            answer = await self._answer(message, sender, stream)
         except asyncio.CancelledError:
             reply.send(Answered(Code.CANCELLED.value))
             return
         except Exception as error:  # noqa: BLE001  # a malformed message: the caller has to know
             answer = Answer(Code.FAILED, error=error)
         finally:
-            self._rooms.pop((sender, message.number), None)
+            self._streams.pop((sender, message.number), None)
         answered = _answered(answer)
-        if put is not None and sender is not None:
+        if stream is not None:
             # The reader learns how many items there were, as some may still be on their way.
-            answered = replace(answered, value=next(sent))
-            sender.tell(LastItem(answered.value), self.ref)
+            answered = replace(answered, value=stream.count)
+            stream.finish()
         reply.send(answered)
 
-    def _make_room(self, key: tuple[ActorRef[Any] | None, int], items: int) -> None:
-        room = self._rooms.get(key)
-        if room is not None:
-            for _ in range(min(items, _AHEAD_MAX)):
-                room.release()
-
-    def _put_for(
-        self, message: CallFlow, reader: ActorRef[Any], sent: Iterator[int]
-    ) -> Callable[[Any], Awaitable[None]]:
-        """Return what sends an item to the reader of a stream, once there is room for it."""
-        room = self._rooms[reader, message.number] = asyncio.Semaphore(
-            min(message.ahead, _AHEAD_MAX)
-        )
-
-        async def put(item: Any) -> None:
-            await room.acquire()
-            value = without_classes(item) if message.plain else item
-            reader.tell(Item(value, next(sent)), self.ref)
-
-        return put
+    async def _answer(
+        self, message: CallFlow, sender: ActorRef[Any] | None, stream: StreamSender | None
+    ) -> Answer:
+        """Run a call once its caller's link has room: else results would pile up here for a caller
+        that receives them more slowly than it calls.
+        """
+        call = call_of(message)
+        if sender is not None and not has_room(sender):
+            began = self.system.clock()
+            try:
+                async with asyncio.timeout(call.timeout):
+                    await wait_room(sender)
+            except TimeoutError as error:
+                return Answer(Code.TIMED_OUT, error=error)
+            if call.timeout is not None:
+                call.timeout -= self.system.clock() - began
+        if message.route or message.plain:
+            call.convert = without_classes
+        answer = await self._server.answer(call, None if stream is None else stream.put)
+        if answer.code is Code.NOT_FOUND and message.route:
+            answer = await self._node.route(call)
+        return answer
 
 
 def call_of(message: CallFlow) -> Call:

@@ -12,8 +12,9 @@ from holon_actors.actors import Actor, ActorError, ActorRef, PipeFailed, Termina
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.remote.endpoints import endpoint_text
+from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.peer import Peer
-from holon_actors.mesh.balancing import Balancer, Pick
+from holon_actors.mesh.balancing import Balancer, Outcome, Pick
 from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
 from holon_actors.mesh.discovery.removals import WINDOW_S, RemovalLimit
 from holon_actors.mesh.messages import CheckHealth, Offers, Subscribe
@@ -206,7 +207,7 @@ class NodeLink(Actor):
                     self._table.out_of_reach[self.node.url] = "no node runs there"
                 self._retry()
             case _Present():
-                self.node.ref.tell(Subscribe(), self.ref)
+                tell_always(self.node.ref, Subscribe(), self.ref)
             case PipeFailed(error=error):
                 self._table.out_of_reach[self.node.url] = str(error)
                 self._retry()
@@ -241,7 +242,7 @@ class NodeLink(Actor):
             # become a dead letter there.
             self._subscribing = self.schedule(ABSENT_S, _Present())
         else:
-            self.node.ref.tell(Subscribe(), self.ref)
+            tell_always(self.node.ref, Subscribe(), self.ref)
 
     def _change(self, address: NodeAddress) -> None:
         """Take in new settings for the balancer. The link stays."""
@@ -274,7 +275,10 @@ class NodeLink(Actor):
         except ActorError:
             pass  # it is not back
         finally:
-            check.balancer.report_health(check.pick, self._now, is_alive=is_alive)
+            if not is_alive and self.system.is_busy(self.node.ref):
+                check.balancer.report(check.pick, Outcome.IGNORED, self._now)
+            else:
+                check.balancer.report_health(check.pick, self._now, is_alive=is_alive)
 
     def _retry(self) -> None:
         """Try again after a pause that grows, and is never the same for all routers."""

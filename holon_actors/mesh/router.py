@@ -14,7 +14,7 @@ from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.strategies import check_strategy
 from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import check_discovery
-from holon_actors.mesh.errors import NoHealthyEndpoint
+from holon_actors.mesh.errors import MeshError, NoHealthyEndpoint
 from holon_actors.mesh.metrics import read_router
 from holon_actors.mesh.node_link import CONNECT_S, DiscoveryActor
 from holon_actors.mesh.service_table import ServiceTable
@@ -124,7 +124,8 @@ class Router(SystemUser, Startable):
         lost, unless the flow is not idempotent: then the call raises `OutcomeUnknown`.
 
         Raises `ServiceNotFound`, `NoHealthyEndpoint`, `ServiceOverloaded`, `CallTimeout`,
-        `FlowInputError` and `CodecError`. May be awaited on any event loop.
+        `FlowInputError` and `CodecError`. The first four have `may_have_run`. May be awaited on any
+        event loop.
         """
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:
@@ -201,6 +202,7 @@ async def hedged(caller: Caller, calling: Calling) -> Any:
     loop = caller.system.loop
     first = loop.create_task(caller.run(calling))
     tasks = [first]
+    failure: BaseException | None = None
     try:
         await asyncio.wait(tasks, timeout=found.most_s)
         if not first.done() and len(found.offers) > 1 and caller.may_repeat(calling):
@@ -210,8 +212,14 @@ async def hedged(caller: Caller, calling: Calling) -> Any:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 tasks.remove(task)
-                if task.exception() is None or not tasks:
+                error = task.exception()
+                if error is None:
                     return task.result()
+                # An attempt that had no effect must not hide one that may have run.
+                if failure is None or not isinstance(error, MeshError) or error.may_have_run:
+                    failure = error
+                if not tasks:
+                    raise failure
     finally:
         for task in tasks:
             task.cancel()

@@ -7,23 +7,27 @@ not tried again elsewhere: the reader would get the first items twice.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
 from typing import Any
 
 from holon_transports import CodecError
 
 from holon_actors.actors import Actor, ActorRef
+from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.mesh.attempts import End
 from holon_actors.mesh.balancing import Outcome, Pick
 from holon_actors.mesh.caller import Caller, Calling, result_of
-from holon_actors.mesh.errors import CallTimeout, NoHealthyEndpoint
-from holon_actors.mesh.messages import Answered, Item, LastItem, ReadOn
+from holon_actors.mesh.errors import CallTimeout, NoHealthyEndpoint, note_may_have_run
+from holon_actors.mesh.messages import Answered, ConfirmItems, Item, LastItem, ReadOn
 from holon_actors.serving import Code
 
 __all__ = ["stream"]
 
 _AHEAD = 64  # items that a node may send before they are read
+_AHEAD_BYTES = 32 * 2**20  # and their size, which one item may exceed
 
 
 class _Inbox:
@@ -33,7 +37,10 @@ class _Inbox:
         self.items: deque[Any] = deque()
         self.changed = asyncio.Event()
         self.received = 0
-        self.has_gap = False  # an item is missing, as it could not travel
+        self.has_gap = False  # an item is missing, as it could not be decoded
+        self.to_confirm: deque[int] = (
+            deque()
+        )  # numbers of read items at which the node needs credit
 
 
 class _Reader(Actor):
@@ -51,6 +58,9 @@ class _Reader(Actor):
                 if not inbox.has_gap:
                     inbox.received += 1
                     inbox.items.append(value)
+            case ConfirmItems(count=count):
+                inbox.has_gap |= count != inbox.received
+                inbox.to_confirm.append(count)
             case LastItem(count=count):
                 inbox.has_gap |= count != inbox.received
             case _:
@@ -67,10 +77,11 @@ class _Attempt:
         self._pick = pick
         self._inbox = _Inbox()
         self.read = 0
+        self._confirmed = 0
         self.end = End("timed out", "given up", Outcome.IGNORED)
         self.answered: Answered | None = None
 
-    async def items(self) -> AsyncIterator[Any]:
+    async def items(self) -> AsyncGenerator[Any, None]:
         """Yield the items. Afterwards `end` and `answered` say how the stream has ended."""
         caller, loop, inbox = self._caller, self._caller.system.loop, self._inbox
         node = caller.table.nodes.get(self._pick.endpoint.instance)
@@ -79,34 +90,61 @@ class _Attempt:
             return
         left_s = self._calling.deadline - loop.time()
         message = caller.message(self._calling, left_s, _AHEAD)
+        message.ahead_bytes = _AHEAD_BYTES
         reader = caller.system.spawn(_Reader, inbox)
         asking = loop.create_task(caller.ask(node, message, left_s, reader))
         asking.add_done_callback(lambda _: inbox.changed.set())
         try:
             while True:
-                while inbox.items:
+                credit = self._take_credit()
+                if credit and not asking.done():
+                    tell_always(node.ref, ReadOn(message.number, credit), reader)
+                if inbox.items:
                     self.read += 1
-                    if self.read % (_AHEAD // 2) == 0:
-                        node.ref.tell(ReadOn(message.number, _AHEAD // 2), reader)
                     yield inbox.items.popleft()
-                if inbox.has_gap:
+                elif inbox.has_gap:
                     text = f"service {self._calling.service!r}, at {node.url}: item {self.read}"
                     raise CodecError(
-                        f"{text} cannot be serialized; see the node's log for the cause"
+                        f"{text} cannot be serialized, or a node of an older release dropped it; "
+                        "see the logs of the router and the node for the cause"
                     )
-                if asking.done() and self._is_complete(asking):
+                elif not asking.done():  # the ask has the timeout
+                    inbox.changed.clear()
+                    await inbox.changed.wait()
+                elif self._is_complete(asking) or not await self._wait_for_late_items():
                     return
-                inbox.changed.clear()
-                await inbox.changed.wait()
         finally:
             asking.cancel()  # tells the node, unless it has ended
             await asyncio.wait([asking])
             reader.stop()
 
+    def _take_credit(self) -> int:
+        """Return the number of read items to report to the node now, or 0."""
+        credit, to_confirm = self.read - self._confirmed, self._inbox.to_confirm
+        is_due = credit >= _AHEAD // 2
+        while to_confirm and to_confirm[0] <= self.read:
+            is_due |= to_confirm.popleft() > self._confirmed
+        if not is_due:
+            return 0
+        self._confirmed = self.read
+        return credit
+
     def _is_complete(self, asking: asyncio.Task[tuple[Answered | None, End]]) -> bool:
         """True if all items have arrived: the answer may come before the last ones."""
         self.answered, self.end = asking.result()
         return self.answered is None or self.read >= (self.answered.value or 0)
+
+    async def _wait_for_late_items(self) -> bool:
+        """Wait for news after the answer. Returns False if the stream times out first."""
+        deadline = self._calling.deadline
+        self._inbox.changed.clear()
+        try:
+            async with asyncio.timeout_at(None if deadline == math.inf else deadline):
+                await self._inbox.changed.wait()
+        except TimeoutError:
+            self.end = End("timed out", "the last items did not arrive", Outcome.FAILED)
+            return False
+        return True
 
 
 async def stream(
@@ -114,29 +152,41 @@ async def stream(
 ) -> AsyncGenerator[Any, None]:
     """Yield the items of a flow's generator, or raise its error."""
     calling = await begin()
-    while True:
-        pick = await caller.pick_patiently(calling)
-        attempt = _Attempt(caller, calling, pick)
-        first_at: float | None = None
-        try:
-            async for item in attempt.items():
-                if first_at is None:
-                    first_at = caller.system.loop.time()
-                yield item
-        finally:
-            now = caller.system.loop.time()
-            latency_s = (first_at or now) - pick.sent_at
-            calling.found.balancer.report(pick, attempt.end.outcome, now, latency_s)
-        end = attempt.end
-        if end.kind == "answered":
-            assert attempt.answered is not None
-            if attempt.answered.code != Code.OK.value:
-                result_of(attempt.answered)  # raises
-            return
-        if attempt.read:
-            urls = [*calling.urls, pick.endpoint.address]
-            error = CallTimeout if end.kind == "timed out" else NoHealthyEndpoint
-            raise error(
-                calling.service, f"interrupted after {attempt.read} items: {end.reason}", urls
-            )
-        await caller.check_retry(calling, pick, end)
+    try:
+        while True:
+            pick = await caller.pick_patiently(calling)
+            attempt = _Attempt(caller, calling, pick)
+            first_at: float | None = None
+            try:
+                async with aclosing(attempt.items()) as items:
+                    async for item in items:
+                        if first_at is None:
+                            first_at = caller.system.loop.time()
+                        yield item
+            finally:
+                now = caller.system.loop.time()
+                latency_s = (first_at or now) - pick.sent_at
+                calling.found.balancer.report(pick, attempt.end.outcome, now, latency_s)
+            if _has_ended(attempt, calling, pick):
+                return
+            await caller.check_retry(calling, pick, attempt.end)
+    except Exception as error:
+        calling.correct(error)
+        raise
+
+
+def _has_ended(attempt: _Attempt, calling: Calling, pick: Pick) -> bool:
+    """Return True if the stream is complete, and False if it may be retried. Else raise."""
+    end = attempt.end
+    if end.kind == "answered":
+        assert attempt.answered is not None
+        if attempt.answered.code != Code.OK.value:
+            result_of(attempt.answered)  # raises
+        return True
+    if not attempt.read:
+        return False
+    urls = [*calling.urls, pick.endpoint.address]
+    kind = CallTimeout if end.kind == "timed out" else NoHealthyEndpoint
+    error = kind(calling.service, f"interrupted after {attempt.read} items: {end.reason}", urls)
+    note_may_have_run(error, "it has yielded items")
+    raise error

@@ -30,7 +30,7 @@ from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.incoming_sends import IncomingSends
 from holon_actors.actors.remote.large_messages import Assembly, received_limits
 from holon_actors.actors.remote.outbound import Outbound
-from holon_actors.actors.remote.own_messages import is_own
+from holon_actors.actors.remote.own_messages import is_own, mark_undelivered
 from holon_actors.actors.remote.packets import PARTS
 from holon_actors.actors.remote.proxies import AskerProxy
 from holon_actors.actors.remote.session import Phase, Session
@@ -130,14 +130,16 @@ class Conversation:
         if self.channel is not None and not self.blocked and self.session.phase is Phase.UP:
             self.pump(self.clock())
 
-    def tell_always(self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None) -> None:
+    def tell_always(
+        self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None, *, copy: bool
+    ) -> int:
         """See `flow_control`. The message joins no run, as a run is encoded too late to raise."""
         outbound = self.outbound
         source = 0 if sender is None else outbound.source(sender)
         header: tuple[Any, ...] = (envelopes.TELL, outbound.target(ref), source)
         if self.system._tracer is not None:
             header = with_trace(self, header)
-        outbound.add_own(header, message, ([message], sender, ref))
+        return outbound.add_own(header, message, ([message], sender, ref), copy=copy)
 
     # --- asks ---
 
@@ -165,8 +167,9 @@ class Conversation:
             header = with_trace(self, header)
         try:
             self._add_urgent(outbound.add_own if own else outbound.add, header, message)
-        except CodecError:
+        except CodecError as error:
             del self.asks[number]
+            mark_undelivered(error)
             raise
         return number
 
@@ -217,7 +220,7 @@ class Conversation:
         self.outbound.add((kind, self.outbound.target(ref)), drain)
 
     def _add_urgent(
-        self, add: Callable[[tuple[Any, ...], Any], None], header: tuple[Any, ...], message: Any
+        self, add: Callable[[tuple[Any, ...], Any], object], header: tuple[Any, ...], message: Any
     ) -> None:
         """Add an envelope whose reply a caller awaits. The envelope is sent at once if no packet is
         in flight. Otherwise it waits for the end of the turn, and shares a packet with later
@@ -381,6 +384,9 @@ class Conversation:
         session = self.session
         if self.over:
             return 0, f"link lost: {self.reason}"
+        if session.busy:
+            silent_s = session.silent_s(self.clock())
+            return session.held[0], f"its node is busy: silent for {silent_s:.3g} s, but alive"
         if session.phase is Phase.OPENING:
             return session.held[0], "link not up yet"
         return session.held[0], f"link up, last packet {session.silent_s(self.clock()):.3g} s ago"

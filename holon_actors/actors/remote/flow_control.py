@@ -18,7 +18,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.large_messages import MESSAGE_LIMITS
 from holon_actors.actors.remote.remote_ref import RemoteRef
 
-__all__ = ["MESSAGE_LIMITS", "has_room", "tell_always", "wait_room"]
+__all__ = ["MESSAGE_LIMITS", "has_room", "tell_always", "tell_copy", "wait_room"]
 
 
 def tell_always(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> None:
@@ -28,9 +28,20 @@ def tell_always(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) 
     Raises `CodecError` if the message cannot be serialized or is too large for the peer. Nothing
     is sent then. If the peer is unreachable or gets lost, the message becomes a dead letter.
     """
+    _tell(ref, message, sender, copy=False)
+
+
+def tell_copy(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> int:
+    """Like `tell_always`, but the arrays of a message to another node may change afterwards.
+    Returns the bytes that the message takes on the link; 0 for a local actor.
+    """
+    return _tell(ref, message, sender, copy=True)
+
+
+def _tell(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None, *, copy: bool) -> int:
     if type(ref) is not RemoteRef:
         ref.tell(message, sender)
-        return
+        return 0
     assert ref.system._dispatcher.on_loop
     conversation = ref._conversation
     if conversation is None or conversation.over:
@@ -38,8 +49,8 @@ def tell_always(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) 
             conversation = ref._reach()
         except NodeUnreachable:
             ref.system.dead_letter(message, sender, ref, UNREACHABLE)
-            return
-    conversation.tell_always(ref, message, sender)
+            return 0
+    return conversation.tell_always(ref, message, sender, copy=copy)
 
 
 def has_room(ref: ActorRef[Any]) -> bool:
@@ -52,10 +63,12 @@ def has_room(ref: ActorRef[Any]) -> bool:
     return conversation is None or conversation.outbound.has_room
 
 
-async def wait_room(ref: ActorRef[Any]) -> None:
-    """Wait until `has_room` is true, or the link is lost. Waiting callers resume one by one, in
-    order. Send before the next `await`, or others may take the room.
+async def wait_room(ref: ActorRef[Any]) -> bool:
+    """Wait until `has_room` is true, or the link is lost; False is returned for that. Waiting
+    callers resume one by one, in order. Send before the next `await`, or others may take the room.
     """
     conversation = ref._link() if type(ref) is RemoteRef else None
-    if conversation is not None:
-        await conversation.outbound.turns.wait()
+    if conversation is None:
+        return True
+    await conversation.outbound.turns.wait()
+    return not conversation.over

@@ -26,7 +26,7 @@ from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.local import PathRef, is_protected
-from holon_actors.actors.remote.own_messages import OwnAskerProxy, is_own
+from holon_actors.actors.remote.own_messages import OwnAskerProxy, is_own, mark_undelivered
 from holon_actors.actors.remote.packets import DATA, Packet
 from holon_actors.actors.remote.proxies import AskerProxy
 from holon_actors.actors.remote.spawning import spawn_for_peer
@@ -216,6 +216,7 @@ class Inbound:
             message = self._value(class_id, payload, buffers)
         except CodecError as error:
             conversation.node.log.unread(ref, error)
+            mark_undelivered(error)
             conversation.fail(number, error)
             return None, None
         if len(conversation.askers) >= conversation.node.settings.served_asks_max:

@@ -249,8 +249,17 @@ class Outbound:
         if not self.flush_scheduled:
             self._wake()
 
-    def add_own(self, header: tuple[Any, ...], value: Any, letters: Letters | None = None) -> None:
-        """Like `add`, for an envelope of Holon's own protocols. `letters` is for dead letters."""
+    def add_own(
+        self,
+        header: tuple[Any, ...],
+        value: Any,
+        letters: Letters | None = None,
+        *,
+        copy: bool = False,
+    ) -> int:
+        """Like `add`, for an envelope of Holon's own protocols. `letters` is for dead letters.
+        `copy` copies the buffers of arrays. Returns the envelope's size in bytes.
+        """
         if self._run is not CLOSED:
             self.close_run()
         part = self._pack(header, value)
@@ -258,8 +267,11 @@ class Outbound:
         self._parts.append(part)
         self._bytes += len(part)
         if self._buffers:
+            if copy:
+                self._buffers[self._counted :] = map(bytes, self._buffers[self._counted :])
             self._count_buffers()
-        self._own_bytes += self._bytes - before
+        size = self._bytes - before
+        self._own_bytes += size
         self._own_count += 1
         if letters is not None:
             self._letters.append(letters)
@@ -267,6 +279,7 @@ class Outbound:
             self._after_large()
         if not self.flush_scheduled:
             self._wake()
+        return size
 
     def send_ahead(
         self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None, pipeline: int

@@ -11,11 +11,12 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
+from holon_transports import CodecError
 from holon_transports.codec import wire_name
 
 from holon_actors.actors.remote.proxies import AskerProxy
 
-__all__ = ["OwnAskerProxy", "Turns", "is_own"]
+__all__ = ["OwnAskerProxy", "Turns", "is_own", "is_undelivered", "mark_undelivered"]
 
 _PROTOCOLS = ("holon.admin.", "holon.cluster.", "holon.mesh.", "holon.raft.", "holon.work.")
 
@@ -24,6 +25,16 @@ _PROTOCOLS = ("holon.admin.", "holon.cluster.", "holon.mesh.", "holon.raft.", "h
 def is_own(cls: type) -> bool:
     """Return whether a class is a message of one of Holon's protocols."""
     return (wire_name(cls) or "").startswith(_PROTOCOLS)
+
+
+def mark_undelivered(error: CodecError) -> None:
+    """Note in the error of an ask that it is about the message. The mark is sent with it."""
+    vars(error)["undelivered"] = True
+
+
+def is_undelivered(error: CodecError) -> bool:
+    """Return whether an ask failed before its actor got it. Older nodes do not report that."""
+    return vars(error).get("undelivered") is True
 
 
 class OwnAskerProxy(AskerProxy):

@@ -188,6 +188,20 @@ class Balancer:
             member = self._choose(pool, now, self._rng)
         return self._picked(member, now, is_probe=False)
 
+    def pick_except(
+        self, now: float, hash_key: str | None, avoided: Collection[str]
+    ) -> Pick | None:
+        """Choose a usable endpoint that is not among the instances `avoided`, also if it has a
+        lower priority or is in another zone. Returns None if there is none.
+        """
+        for pool in self._pools:
+            if any(each.endpoint.instance not in avoided for each in pool.usable):
+                member = None if hash_key is None else self._owner(pool, hash_key, avoided)
+                if member is None or member.endpoint.instance in avoided:
+                    member = self._untried(pool, now, avoided)
+                return self._picked(member, now, is_probe=False)
+        return None
+
     def pick_probe(self, now: float, tried: Collection[str] = ()) -> Pick | None:
         """Return an endpoint that is due for a trial call, or None. That call shows whether the
         endpoint has recovered.
