@@ -81,10 +81,19 @@ def _value_dumps(value: Any) -> bytes:
 @cache
 def code_pickler() -> Any:
     """Return a subclass of cloudpickle's `Pickler` that can pickle context variables."""
-    from cloudpickle import Pickler  # noqa: PLC0415  # slow to import
+    import dataclasses  # noqa: PLC0415  # slow to import
+
+    from cloudpickle import Pickler  # noqa: PLC0415  # as above
+
+    # The fields of a dataclass that is pickled by value have these, and are compared by identity.
+    reducers: dict[type, Any] = {
+        ContextVar: _reduced,
+        type(dataclasses.MISSING): lambda _: (getattr, (dataclasses, "MISSING")),
+        type(dataclasses.KW_ONLY): lambda _: (getattr, (dataclasses, "KW_ONLY")),
+    }
 
     class CodePickler(Pickler):  # type: ignore[misc]  # cloudpickle has no types
-        dispatch_table: ClassVar[Any] = ChainMap({ContextVar: _reduced}, Pickler.dispatch_table)
+        dispatch_table: ClassVar[Any] = ChainMap(reducers, Pickler.dispatch_table)
 
     return CodePickler
 

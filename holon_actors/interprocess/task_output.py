@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import sys
+from collections import deque
 from collections.abc import Iterable
 from contextvars import ContextVar
 from threading import Lock, get_ident
@@ -21,6 +22,8 @@ _CALL_HANDLERS = logging.Logger.callHandlers.__code__
 _HANDLER_FRAMES = 12  # between a logger and the stream to which its handler writes, at most
 
 _replacing = Lock()  # the streams belong to the process
+# `print` holds no reference to `sys.stdout`: freeing a tee while a thread prints crashes Python.
+_removed: deque[_Tee] = deque(maxlen=32)
 
 
 class Output(Protocol):
@@ -65,6 +68,7 @@ class PrintCapture:
                 tee._captures.remove(self)
                 if not tee._captures and getattr(sys, name) is tee:
                     setattr(sys, name, tee._stream)
+                    _removed.append(tee)
 
 
 class _Tee:

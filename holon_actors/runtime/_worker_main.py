@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.interprocess.error_parts import error_text, pack_error, type_name
 from holon_actors.interprocess.log_records import Levels, LogSender
+from holon_actors.interprocess.pinned_sources import pin_sources
 from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
 from holon_actors.interprocess.task_output import current_output
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest, pack, unpack
@@ -64,7 +65,8 @@ def main() -> None:
             if not data:
                 return
             hello = reader.feed(data)
-        sys.path[:] = pickle.loads(hello[0][0])  # noqa: S301  # see processes.py
+        sys.path[:], sources = pickle.loads(hello[0][0])  # noqa: S301  # see processes.py
+        pin_sources(sources)
         _send(link, os.getpid())
         _Worker(link, reader, LogSender(socket.socket(fileno=log_descriptor))).serve()
 

@@ -36,6 +36,7 @@ from holon_actors.runtime.isolation import IsolationResolver
 from holon_actors.runtime.metrics import read_engine
 from holon_actors.runtime.options import PriorityLevel
 from holon_actors.runtime.planner import Planner
+from holon_actors.runtime.process_pool import ProcessSettings
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from holon_actors.runtime.recovery import ErrorRecovery
 from holon_actors.runtime.resources import ResourceGate, ResourceLimits, probe_of
@@ -129,6 +130,7 @@ class Engine:
         self._number = 0
         self._servers: WeakSet[Any] = WeakSet()  # that run flows here, for their metrics
         self._isolation = isolation
+        self._process_settings = ProcessSettings()
         self._releasing: asyncio.Task[list[BaseException]] | None = None
         self._flow_watch: FlowWatch | None = None  # while somebody watches this engine
 
@@ -195,7 +197,12 @@ class Engine:
             self.name, loop, self._planner, self._recovery, self._rng, self._wake, resources
         )
         self._engine_state = EngineState(
-            self._workload, gate, self._limits, self.max_concurrency, self._kill_grace_s
+            self._workload,
+            gate,
+            self._limits,
+            self.max_concurrency,
+            self._kill_grace_s,
+            self._process_settings,
         )
         self._isolations = IsolationResolver(
             self.name, self._isolation, self._engine_state.hops, loop.time, has_threads=has_threads

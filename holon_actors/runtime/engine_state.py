@@ -16,7 +16,7 @@ from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.executor_pool import ExecutorPool
 from holon_actors.runtime.hops import Hops
 from holon_actors.runtime.messages import AnyLease, Wake
-from holon_actors.runtime.process_pool import ProcessPools
+from holon_actors.runtime.process_pool import ProcessPools, ProcessSettings
 from holon_actors.runtime.resources import ResourceGate, ResourceLimits
 from holon_actors.runtime.threads import Completions, WorkerThread
 from holon_actors.runtime.workload import Workload
@@ -42,12 +42,14 @@ class EngineState:
         limits: ResourceLimits | None,
         executors_max: int,
         kill_grace_s: float,
+        process_settings: ProcessSettings | None = None,
     ) -> None:
         self.workload = workload
         self.gate = gate
         self.limits = limits
         self.executors_max = executors_max
         self.kill_grace_s = kill_grace_s
+        self.process_settings = process_settings or ProcessSettings()
         self.executor_pool: ExecutorPool[ActorRef[Any], AnyLease] = ExecutorPool()
         self.unplaced: deque[AnyLease] = deque()  # granted leases that wait for an idle executor
         self.spawning = 0  # executors that were requested and are not ready yet

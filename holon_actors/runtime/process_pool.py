@@ -9,17 +9,27 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
     from holon_actors.runtime.process_hop import Stage
     from holon_actors.runtime.worker_slot import WorkerSlot
 
-__all__ = ["ProcessPool", "ProcessPools"]
+__all__ = ["ProcessPool", "ProcessPools", "ProcessSettings"]
 
 # Of limits. A program may make any number of flows, and each pool keeps its processes.
 _POOLS_MAX = 64
+
+
+@dataclass(kw_only=True)
+class ProcessSettings:
+    """What the worker of a cluster sets for the processes of its engine."""
+
+    max_tasks: int | None = None  # that a process runs before it is replaced
+    count_tasks: Callable[[Any], int] = lambda _: 1  # in an input, or in a result
+    sources: dict[str, bytes] = field(default_factory=dict)  # see `pinned_sources`
 
 
 class ProcessPool:

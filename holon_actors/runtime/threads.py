@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from queue import SimpleQueue
 from typing import Any
 
@@ -70,6 +72,8 @@ class WorkerThread:
         self._completions = completions
         self._clock = clock
         self.lease_done: asyncio.Future[int] | None = None  # None while the thread is free
+        self.execution: Execution[Any] | None = None  # that the thread is running
+        self._cpu_clock: int | None = None
         # A daemon, so that the interpreter can exit while a flow runs on after its timeout.
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         self._thread.start()
@@ -78,6 +82,13 @@ class WorkerThread:
     def is_busy(self) -> bool:
         """True while the thread works on a lease."""
         return self.lease_done is not None
+
+    def cpu_time_s(self) -> float:
+        """Return the CPU time of the thread, or 0 if that is unknown. For any thread."""
+        try:
+            return 0.0 if self._cpu_clock is None else time.clock_gettime(self._cpu_clock)
+        except OSError:  # it has exited
+            return 0.0
 
     def work(self, lease: AnyLease, loop: asyncio.AbstractEventLoop) -> asyncio.Future[int]:
         """Start on a lease. The returned future has the number of executions that ended, once the
@@ -103,8 +114,11 @@ class WorkerThread:
         self._thread.join(timeout_s)
 
     def _serve(self) -> None:
+        with suppress(AttributeError, OSError):  # macOS has no such clock
+            self._cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
         while (lease := self._inbox.get()) is not None:
             ended = self._work_through(lease)
+            self.execution = None
             self._completions.post(self, lease, ended)
             del lease  # so that an idle thread keeps no objects alive
 
@@ -115,7 +129,7 @@ class WorkerThread:
         ended = 0
         while now < end:
             try:
-                execution = jobs.popleft()
+                execution = self.execution = jobs.popleft()
             except IndexError:
                 break
             try:

@@ -15,7 +15,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from holon_transports import Buffer
@@ -109,12 +109,12 @@ class WorkerProcess:
         except OSError as error:
             raise WorkerStartError(str(error)) from error
 
-    async def wait_ready(self) -> None:
-        """Wait until the new process takes requests, and kill it if the caller gives up. Raises
-        `WorkerStartError`.
+    async def wait_ready(self, sources: Mapping[str, bytes] | None = None) -> None:
+        """Wait until the new process takes requests, and kill it if the caller gives up. It
+        imports `sources` in place of their files. Raises `WorkerStartError`.
         """
         try:
-            hello = pickle.dumps(import_path())
+            hello = pickle.dumps((import_path(), sources or {}))
             await asyncio.wait_for(self._request(hello), _START_S)
         except WorkerDied as died:
             raise WorkerStartError(f"it exited during startup with {died}") from died

@@ -8,6 +8,7 @@ reserved: numerical libraries reserve much more than they use.
 from __future__ import annotations
 
 import asyncio
+import logging
 import pickle
 from collections.abc import Callable
 from contextlib import suppress
@@ -68,6 +69,8 @@ _CPU_GRACE_S = 2.0
 
 _CLOSE_S = 30.0  # for the resources of a process to close
 
+_log = logging.getLogger("holon_actors.resources")
+
 # A whole flow, or a stage of one.
 Call: TypeAlias = "Execution[Any] | ProcessHop"
 
@@ -88,6 +91,9 @@ class WorkerSlot:
         self._loading: asyncio.Task[Outcome] | None = None  # it outlasts a caller who gives up
         self._being_loaded: set[Resource[Any]] = set()
         self._is_shut_down = False
+        self._settings = engine_state.process_settings
+        self._tasks = 0  # that the process has run; counted only under a limit
+        self._retiring: asyncio.Task[None] | None = None
         if engine_state.flow_codes is None:
             engine_state.flow_codes = FlowCodes()
         self._codes = engine_state.flow_codes
@@ -109,6 +115,44 @@ class WorkerSlot:
         The resources of `loads` are opened first. A timeout does not end the process meanwhile, or
         a model that takes longer to load than its callers wait would never be loaded.
         """
+        most = self._settings.max_tasks
+        if most is None:
+            return await self._run(execution, loads, add_spans)
+        planned = self._settings.count_tasks(execution.value)
+        if self._tasks and self._tasks + planned > most:
+            self._retire()
+        await self._wait_retired()
+        succeeded, outcome = await self._run(execution, loads, add_spans)
+        self._tasks += self._settings.count_tasks(outcome) if succeeded else planned
+        if self._tasks >= most:
+            self._retire()
+        return succeeded, outcome
+
+    def _retire(self) -> None:
+        """Stop the process in the background, so that its last result does not wait for that."""
+
+        async def retire(worker: WorkerProcess | None) -> None:
+            try:
+                error = await self._close_with_resources(worker)
+            finally:
+                self._retiring = None
+            if error is not None:
+                _log.error("%s", error, exc_info=error)
+
+        if self._retiring is None and self._loading is None:
+            worker, self._worker, self._tasks = self._worker, None, 0
+            self._retiring = self._loop.create_task(retire(worker), context=Context())
+
+    async def _wait_retired(self) -> None:
+        if self._retiring is not None:
+            await asyncio.wait([self._retiring])
+
+    async def _run(
+        self,
+        execution: Call,
+        loads: Stage | None,
+        add_spans: Callable[[list[Any], float], None] | None,
+    ) -> Outcome:
         if self._loading is not None:
             await _wait_unless_withdrawn(execution, self._loading)
         if loads is not None and not execution.withdrawn and not self._has_loaded(loads):
@@ -144,6 +188,7 @@ class WorkerSlot:
 
     async def prepare(self, stage: Stage) -> Outcome:
         """Start the process, and open the resources of a stage in it."""
+        await self._wait_retired()
         if self._loading is not None:
             await asyncio.wait([self._loading])
         return await self._prepare(stage)
@@ -226,7 +271,14 @@ class WorkerSlot:
         that failed to close.
         """
         self._is_shut_down = True
-        worker, error = self._worker, None
+        await self._wait_retired()
+        error = await self._close_with_resources(self._worker)
+        if self._loading is not None:
+            await asyncio.wait([self._loading])
+        return error
+
+    async def _close_with_resources(self, worker: WorkerProcess | None) -> BaseException | None:
+        error = None
         try:
             if worker is not None and worker.is_ready and worker.is_idle and self._resources:
                 with suppress(WorkerDied, TimeoutError):
@@ -235,8 +287,6 @@ class WorkerSlot:
                     error = None if reply.kind == "ok" else _rebuilt("", worker.pid, reply)
         finally:
             await self.close()
-        if self._loading is not None:
-            await asyncio.wait([self._loading])
         return error
 
     async def _ready_worker(self) -> WorkerProcess:
@@ -245,8 +295,8 @@ class WorkerSlot:
             return worker
         await self.close()
         worker = self._newest = WorkerProcess.spawn(self._loop, self._forget_pid)
-        await worker.wait_ready()
-        self._worker, self._resources, self._loaded = worker, 0, set()
+        await worker.wait_ready(self._settings.sources)
+        self._worker, self._resources, self._loaded, self._tasks = worker, 0, set(), 0
         self._engine_state.worker_pids[worker.pid] = None
         self._rss_at_start = _rss(worker.pid)
         return worker

@@ -292,11 +292,14 @@ class FlowHost(SystemUser, FlowServing):
         prepare_input(served.flow)
         if self._server is not None and self._engine.state == "running":
             try:
-                await self._engine.prepare(served.flow)
+                await self._prepare_registered(served)
             except BaseException:
                 self._catalog.remove(served.name, served.version)
                 raise
         self._on_flows_changed(added=(served,), removed=())
+
+    async def _prepare_registered(self, served: ServedFlow) -> None:
+        await self._engine.prepare(served.flow)
 
     async def unregister(self, name: str, version: str | None = None) -> None:
         """Stop serving one version of a flow, or all of them. Calls and batches in flight continue.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
 import click
 import psutil
@@ -32,3 +33,16 @@ def test_a_process_that_got_the_number_of_another_one_is_not_taken_for_it() -> N
     began_at = psutil.Process().create_time()
     assert Member("worker-1", os.getpid(), began_at).lives
     assert not Member("worker-1", os.getpid(), began_at - 1.0).lives
+
+
+def test_a_process_is_recognised_by_its_log_after_the_clock_was_set(tmp_path: Path) -> None:
+    log, before = tmp_path / "worker-1.log", os.dup(2)
+    member = Member("worker-1", os.getpid(), psutil.Process().create_time() - 3600.0, log)
+    try:
+        with log.open("wb") as file:
+            assert not member.lives  # such as `tail -f`, with a process id that is reused
+            os.dup2(file.fileno(), 2)
+        assert member.lives
+    finally:
+        os.dup2(before, 2)
+        os.close(before)

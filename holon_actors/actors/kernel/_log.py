@@ -21,6 +21,12 @@ if TYPE_CHECKING:
 __all__ = ["KernelLog", "instance_advice", "is_own"]
 
 _PER_SECOND = 10
+# The actors of these packages serve Holon's own protocols. Those of the others, such as the proxy
+# of a process actor, have the mailbox of a user's actor.
+_OWN_PACKAGES = tuple(
+    f"holon_actors.{name}."
+    for name in ("runtime", "serving", "mesh", "distributed", "viz", "integrations", "cli")
+)
 _logger = logging.getLogger("holon_actors")
 
 
@@ -167,8 +173,10 @@ class KernelLog:
 
     def high_water(self, cell: Cell, depth: int) -> bool:
         """Log the length of a mailbox above its high-water mark, the first time and after each
-        doubling. Return False in between.
+        doubling. Return False in between, and for Holon's own actors, wherever they were spawned.
         """
+        if cell._cls.__module__.startswith(_OWN_PACKAGES):
+            return False
         if depth < 2 * self.deep.get(cell._uid, 0):
             return False
         self.deep[cell._uid] = depth

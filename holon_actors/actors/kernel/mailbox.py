@@ -130,7 +130,7 @@ class Unbounded:
 
     The system publishes `MailboxHighWater` and logs a warning when more than `high_water` messages
     are unread, and again each time the number has doubled. The threshold resets after the number
-    has fallen below half of `high_water`.
+    has fallen below half of `high_water`. Holon's own actors are never reported.
     """
 
     high_water: int = 10_000

@@ -12,9 +12,10 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.loading import load_all
 from holon_actors.cli.options.command_group import CommandGroup
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.options.workers import wait_for_workers_option, worker_options
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.servers.local_cluster import LocalCluster
+from holon_actors.cli.servers.local_cluster import LocalCluster, Member
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
@@ -78,16 +79,12 @@ def command() -> None:
     metavar="ENDPOINT",
     help="Endpoint that the coordinator listens on.  [default: a free loopback port]",
 )
+@worker_options(click.option)
+@wait_for_workers_option(click.option)
 @_timeout_option("60s", "Time to wait for the processes to start.")
 @_common_options
 def up(
-    target: str,
-    workers: int | None,
-    concurrency: int,
-    bind: str,
-    timeout: float,
-    name: str,
-    as_json: bool,
+    target: str, workers: int | None, timeout: float, name: str, as_json: bool, **options: Any
 ) -> None:
     """Start a cluster and print its address.
 
@@ -96,12 +93,41 @@ def up(
     load_all(target)  # if it cannot be loaded, that is better said here
     cluster = LocalCluster(name)
     count = workers or len(os.sched_getaffinity(0))
-    cluster.start(target, bind, count, ("--concurrency", str(concurrency)), timeout)
+    of_coordinator = _arguments(options, "bind", "wait_for_workers")
+    of_workers = _arguments(options, "concurrency", "isolation", "max_tasks")
+    of_workers += [f"--label={label}" for label in options["labels"]]
+    cluster.start(of_coordinator, [target, *of_workers], count, timeout)
     if as_json:
         click.echo(dump_json({"name": name, "address": cluster.address, "workers": count}))
     else:
         click.echo(cluster.address)
         note(f"{count} workers started; their logs are in {cluster.folder}")
+
+
+def _arguments(options: dict[str, Any], *names: str) -> list[str]:
+    given = (name for name in names if options[name] is not None)
+    return [f"--{name.replace('_', '-')}={options[name]}" for name in given]
+
+
+@command.command(name="restart")
+@_timeout_option("60s", "Time to wait for the new workers to start.")
+@_common_options
+def restart(timeout: float, name: str, as_json: bool) -> None:
+    """Load new code, without losing a job.
+
+    Starts new workers with the options of `up`. The old ones then finish their tasks and exit. If a
+    new worker fails to start, the old ones keep running, and the command exits with 1.
+    """
+    cluster = LocalCluster.find(name)
+    started = [each.name for each in cluster.restart(timeout)]
+    draining = [each.name for each in cluster.members if each.is_draining]
+    if as_json:
+        found = {"name": name, "address": cluster.address, "workers": len(started)}
+        click.echo(dump_json(found | {"started": started, "draining": draining}))
+        return
+    note(f"started with the new code: {', '.join(started)}")
+    if draining:
+        note(f"still finishing tasks with the old code: {', '.join(draining)}")
 
 
 @command.command(name="status")
@@ -113,7 +139,7 @@ def status(name: str, as_json: bool) -> None:
     """
     cluster = LocalCluster.find(name)
     rows = [
-        {"process": each.name, "pid": each.pid, "state": "running" if each.lives else "ended"}
+        {"process": each.name, "pid": each.pid, "state": _state_of(each)}
         for each in cluster.members
     ]
     if as_json:
@@ -123,6 +149,10 @@ def status(name: str, as_json: bool) -> None:
         click.echo(table_text(rows, of="processes"))
     if any(row["state"] == "ended" for row in rows):
         click.get_current_context().exit(ExitCode.FAILED)
+
+
+def _state_of(member: Member) -> str:
+    return "draining" if member.is_draining else "running" if member.lives else "ended"
 
 
 @command.command(name="down")

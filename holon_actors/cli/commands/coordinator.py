@@ -13,6 +13,7 @@ from holon_actors.cli.options.cluster import (
     peer_options,
 )
 from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.workers import uvloop_option, wait_for_workers_option
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
 from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
@@ -55,6 +56,8 @@ __all__ = ["command"]
     show_default=True,
     help="Load balancing strategy for assigning tasks to workers.",
 )
+@wait_for_workers_option(option)
+@uvloop_option
 @peer_options
 @serving_options
 def command(
@@ -95,4 +98,4 @@ def command(
         return Announcement(f"accepting jobs at {address}", {"address": address})
 
     with naming_key_options():
-        serve(make, ServingOptions.of(options), describe, uvloop=True)
+        serve(make, ServingOptions.of(options), describe, uvloop=not options["no_uvloop"])

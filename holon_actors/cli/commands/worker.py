@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import io
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -13,9 +17,13 @@ from holon_actors.cli.options.cluster import (
     peer_options,
 )
 from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.workers import uvloop_option, worker_options
 from holon_actors.cli.servers.served_flows import flows_of_packages, flows_to_serve
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
-from holon_actors.distributed import Worker
+from holon_actors.cli.servers.worker_restart import CommandWorker, Handover, Launch
+from holon_actors.flows import Flow
+from holon_actors.flows.requirements import labels_of
+from holon_actors.interprocess.pinned_sources import imported_sources, pin_sources
 
 __all__ = ["command"]
 
@@ -41,6 +49,8 @@ __all__ = ["command"]
     metavar="N",
     help="Maximum number of concurrent tasks.  [default: number of CPU cores]",
 )
+@worker_options(option)
+@uvloop_option
 @peer_options
 @serving_options
 def command(
@@ -48,7 +58,6 @@ def command(
     bind: str | None,
     join: str | None,
     packages: tuple[str, ...],
-    concurrency: int | None,
     name: str | None,
     **options: Any,
 ) -> None:
@@ -62,27 +71,61 @@ def command(
         raise click.UsageError("specify --bind to listen for coordinators, or --join to connect")
     if target is None and not packages:
         raise click.UsageError("no flows to run: specify FILE or --import PACKAGE")
-    flows = flows_of_packages(packages)
-    if target is not None:
-        flows = [*flows_to_serve(target), *flows]
+    launch, received = Launch(), Handover.receive()
+    serving = replace(ServingOptions.of(options), captures_info=True)
+    handover = received or Handover(bind=bind, health=serving.health)
+    flows = _load(target, packages, handover)
+    made: list[CommandWorker] = []
 
-    def make() -> Worker:
-        return Worker(
+    def make() -> CommandWorker:
+        worker = CommandWorker(
+            handover,
             flows=flows,
-            bind=bind,
             join=addresses_of("--join", join),
-            max_concurrency=concurrency,
+            max_concurrency=options["concurrency"],
+            labels=options["labels"],
+            isolation=options["isolation"],
+            max_tasks=options["max_tasks"],
             name=name,
             **peer_arguments(options),
         )
+        made.append(worker)
+        return worker
 
-    def describe(worker: Worker) -> Announcement:
-        names = sorted({flow.meta.name for flow in flows})
-        at = "" if worker.endpoint is None else f" at {worker.endpoint}"
-        return Announcement(
-            f"{worker.name} runs {', '.join(names)}{at}",
-            {"worker": worker.name, "address": worker.endpoint, "flows": names},
-        )
+    def describe(worker: CommandWorker) -> Announcement | None:
+        return _announcement(worker, flows) if received is None else None
 
     with naming_key_options():
-        serve(make, ServingOptions.of(options), describe, uvloop=True)
+        serving = replace(serving, health=handover.health)
+        health = serve(make, serving, describe, uvloop=not options["no_uvloop"])
+    if made[0].should_restart:
+        launch.repeat(made[0].hand_over(health))
+
+
+def _load(target: str | None, packages: Sequence[str], handover: Handover) -> list[Flow[Any, Any]]:
+    """Return the flows, and note their sources for the processes that start later."""
+    if isinstance(sys.stdout, io.TextIOWrapper):  # what tasks print must not wait in a buffer
+        sys.stdout.reconfigure(line_buffering=True)
+    pin_sources(handover.sources)
+    flows = flows_of_packages(packages)
+    if target is not None:
+        flows = [*flows_to_serve(target), *flows]
+    handover.sources = imported_sources()
+    return flows
+
+
+def _announcement(worker: CommandWorker, flows: list[Flow[Any, Any]]) -> Announcement:
+    names = sorted({flow.meta.name for flow in flows if labels_of(flow).issubset(worker.labels)})
+    lacking = {
+        flow.meta.name: sorted(labels_of(flow).difference(worker.labels))
+        for flow in flows
+        if flow.meta.name not in names
+    }
+    at = "" if worker.endpoint is None else f" at {worker.endpoint}"
+    text = f"{worker.name} runs {', '.join(names) or 'no flows'}{at}"
+    for name, labels in sorted(lacking.items()):
+        text += f"; {name} requires --label {','.join(labels)}"
+    fields: dict[str, Any] = {"worker": worker.name, "address": worker.endpoint, "flows": names}
+    if worker.labels or lacking:
+        fields |= {"labels": list(worker.labels), "lacks_labels": lacking}
+    return Announcement(text, fields)

@@ -1,12 +1,13 @@
 """Clusters of this user on this machine: a coordinator and its workers, as background processes.
 
 A cluster has a folder below the runtime folder, with the output of its processes and a file that
-lists them. The operating system uses process numbers again, so the start time of a process is
-compared too.
+lists them. The operating system reuses process ids, so a process must also have the recorded start
+time. That time moves when the system clock is set: the process must then have its log file open.
 """
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import re
@@ -14,8 +15,10 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
 from typing import Any
 
 import psutil
@@ -27,9 +30,13 @@ from holon_actors.cli.options.configuration import VARIABLES
 __all__ = ["LocalCluster", "Member"]
 
 _POLL_S = 0.05
+_STDERR = 2
 _KILLED_S = 10.0
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*")
 _STATE = "cluster.json"
+_ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')  # a flow file may print, too
+_PATIENT = ("--drain-timeout", "3650d")  # `stop` has a limit of its own, and `restart` wants none
+_RETIRED_S = 5.0  # how long `restart` waits for the old workers, which exit by themselves
 
 
 @dataclass(frozen=True)
@@ -39,6 +46,8 @@ class Member:
     name: str  # "coordinator", or "worker-1" and so on
     pid: int
     began_at: float  # as the operating system has it
+    log: Path | None = None  # its stderr
+    is_draining: bool = False  # it has got its signal, and a second one would kill it
 
     @property
     def lives(self) -> bool:
@@ -48,20 +57,36 @@ class Member:
     def _process(self) -> psutil.Process | None:
         try:
             process = psutil.Process(self.pid)
-            same = process.create_time() == self.began_at
+            same = process.create_time() == self.began_at or self._has_log_open(process)
             return process if same and process.status() != psutil.STATUS_ZOMBIE else None
         except psutil.Error:
             return None
 
+    def _has_log_open(self, process: psutil.Process) -> bool:
+        if self.log is None:
+            return False
+        path = str(self.log.resolve())
+        return any(file.fd == _STDERR and file.path == path for file in process.open_files())
+
     def end(self, *, kill: bool = False) -> None:
         """Ask the process to end, or end it."""
         process = self._process()
-        if process is None:
+        if process is None or (self.is_draining and not kill):
             return
         try:
             process.kill() if kill else process.terminate()
         except psutil.NoSuchProcess:
             pass  # it has ended by itself
+
+
+@dataclass(frozen=True)
+class _Launch:
+    """How the workers of a cluster are started."""
+
+    python: str
+    directory: str
+    arguments: list[str]  # of `holon worker`, without --join and --name
+    workers: int
 
 
 class LocalCluster:
@@ -75,6 +100,7 @@ class LocalCluster:
         self.folder = runtime_folder(create=True) / "clusters" / name
         self.address = ""
         self.members: list[Member] = []
+        self._launch: _Launch | None = None  # None in a file of version 0.1
 
     @classmethod
     def find(cls, name: str) -> LocalCluster:
@@ -90,62 +116,101 @@ class LocalCluster:
         except (OSError, ValueError):
             return False
         self.address = found["address"]
-        self.members = [Member(**each) for each in found["members"]]
+        self._launch = found.get("launch") and _Launch(**found["launch"])
+        draining = found.get("draining", ())
+        members = (
+            Member(**each, log=self._log_of(each["name"]), is_draining=each["name"] in draining)
+            for each in found["members"]
+        )
+        self.members = [each for each in members if not each.is_draining or each.lives]
         return True
 
     def _write(self) -> None:
-        found = {"address": self.address, "members": [asdict(each) for each in self.members]}
+        found = {
+            "address": self.address,
+            "members": [
+                {"name": each.name, "pid": each.pid, "began_at": each.began_at}
+                for each in self.members
+            ],
+            "draining": [each.name for each in self.members if each.is_draining],
+            "launch": self._launch and asdict(self._launch),
+        }
         draft = self.folder / f"{_STATE}.tmp"
         draft.write_text(json.dumps(found))
         draft.replace(self.folder / _STATE)
 
+    def _log_of(self, name: str) -> Path:
+        return self.folder / f"{name}.log"
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        """Wait for other commands that change the cluster, and keep them out during the block."""
+        self.folder.parent.mkdir(mode=0o700, exist_ok=True)
+        with (self.folder.parent / f".{self.name}.lock").open("wb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+
     # --- start ---
 
     def start(
-        self, target: str, bind: str, workers: int, options: Sequence[str], timeout_s: float
+        self, coordinator: Sequence[str], worker: Sequence[str], workers: int, timeout_s: float
     ) -> None:
-        """Start a coordinator, and workers for the flows of `target`. Raises
+        """Start a coordinator and workers, with these arguments for their commands. Raises
         `ClusterNotStarted`.
         """
-        if self._read() and any(member.lives for member in self.members):
-            text = f"cluster {self.name!r} is already running at {self.address}"
-            raise ClusterNotStarted(f"{text}: stop it with holon cluster down")
-        shutil.rmtree(self.folder, ignore_errors=True)
-        self.folder.mkdir(mode=0o700, parents=True)
-        self.members = []
-        until = time.monotonic() + timeout_s
-        try:
-            patient = ("--drain-timeout", "24h")  # `stop` has a limit of its own
-            self._spawn("coordinator", "coordinator", "--bind", bind, *patient)
-            self.address = self._wait_said(self.members[0], until)["address"]
-            for number in range(1, workers + 1):
-                name = f"worker-{number}"
-                to_join = ("--join", self.address, "--name", name)
-                self._spawn(name, "worker", target, *to_join, *options)
-            for member in self.members[1:]:
-                self._wait_said(member, until)
-        except BaseException:
-            self.stop(0.0)
-            raise
+        with self._locked():
+            if self._read() and any(member.lives for member in self.members):
+                text = f"cluster {self.name!r} is already running at {self.address}"
+                raise ClusterNotStarted(f"{text}: stop it with holon cluster down")
+            shutil.rmtree(self.folder, ignore_errors=True)
+            self.folder.mkdir(mode=0o700)
+            self.members = []
+            self._launch = _Launch(sys.executable, str(Path.cwd()), list(worker), workers)
+            ours = frozenset(VARIABLES.values())  # for servers that are started by hand
+            environment = {key: value for key, value in os.environ.items() if key not in ours}
+            until = time.monotonic() + timeout_s
+            try:
+                self._spawn("coordinator", ["coordinator", *coordinator], environment)
+                self.address = self._wait_said(self.members[0], until)["address"]
+                self._start_workers(environment, until)
+            except BaseException:
+                self._stop(0.0)
+                raise
 
-    def _spawn(self, name: str, *args: str) -> None:
-        ours = frozenset(VARIABLES.values())  # they are meant for servers that are started by hand
-        environment = {key: value for key, value in os.environ.items() if key not in ours}
+    def _start_workers(self, environment: Mapping[str, str], until: float) -> None:
+        """Add a full set of workers, with names that none has had."""
+        assert self._launch is not None
+        before = len(self.members)
+        numbers = (int(log.stem.partition("-")[2]) for log in self.folder.glob("worker-*[0-9].log"))
+        first = max(numbers, default=0) + 1
+        for number in range(first, first + self._launch.workers):
+            name = f"worker-{number}"
+            to_join = ("--join", self.address, "--name", name)
+            self._spawn(name, ["worker", *self._launch.arguments, *to_join], environment)
+        for member in self.members[before:]:
+            self._wait_said(member, until)
+
+    def _spawn(self, name: str, args: Sequence[str], environment: Mapping[str, str]) -> None:
+        assert self._launch is not None
         with (
             (self.folder / f"{name}.out").open("wb") as output,
-            (self.folder / f"{name}.log").open("wb") as log,
+            self._log_of(name).open("wb") as log,
         ):
-            process = subprocess.Popen(  # noqa: S603  # this command itself
-                [sys.executable, "-m", "holon_actors.cli", *args, "--json"],
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=log,
-                env=environment,
-                start_new_session=True,
-            )
+            try:
+                process = subprocess.Popen(  # noqa: S603  # this command itself
+                    [self._launch.python, "-m", "holon_actors.cli", *args, *_PATIENT, "--json"],
+                    stdin=subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=log,
+                    cwd=self._launch.directory,
+                    env=environment,
+                    start_new_session=True,
+                )
+            except OSError as error:
+                raise ClusterNotStarted(f"{name} failed to start: {error}") from error
         began_at = psutil.Process(process.pid).create_time()
         process.returncode = 0  # it outlives this command, and nobody waits for it
-        self.members.append(Member(name, process.pid, began_at))
+        self.members.append(Member(name, process.pid, began_at, self._log_of(name)))
         self._write()
 
     def _wait_said(self, member: Member, until: float) -> dict[str, Any]:
@@ -153,9 +218,9 @@ class LocalCluster:
         output = self.folder / f"{member.name}.out"
         while True:
             lived = member.lives
-            line, newline, _ = output.read_text().partition("\n")
-            if newline:
-                said: dict[str, Any] = json.loads(line)
+            found = _ANNOUNCEMENT.search(output.read_text(errors="replace"))
+            if found:
+                said: dict[str, Any] = json.loads(found[0])
                 return said
             if not lived:
                 raise ClusterNotStarted(f"{member.name} failed to start: {self._why(member)}")
@@ -165,12 +230,63 @@ class LocalCluster:
 
     def _why(self, member: Member) -> str:
         """Return the error that a process has ended with."""
-        lines = (self.folder / f"{member.name}.log").read_text(errors="replace").splitlines()
+        lines = self._log_of(member.name).read_text(errors="replace").splitlines()
         last = lines[-1] if lines else "the process printed nothing"
         try:
             return str(json.loads(last)["error"]["message"])
         except (ValueError, TypeError, KeyError):
             return last
+
+    # --- restart ---
+
+    def restart(self, timeout_s: float) -> list[Member]:
+        """Start new workers, and only then let the old ones drain. Returns the new ones. Raises
+        `ClusterNotStarted`; the old workers keep running then.
+        """
+        with self._locked():
+            environment = self._environment()
+            self._launch = self._launch or self._launch_of_running()
+            before = len(self.members)
+            try:
+                self._start_workers(environment, time.monotonic() + timeout_s)
+            except BaseException as error:
+                self._retire(self.members[before:])  # some may have started, and have tasks
+                if isinstance(error, ClusterNotStarted):
+                    raise ClusterNotStarted(f"{error}; the old workers keep running") from error
+                raise
+            started = self.members[before:]
+            self._retire(self.members[1:before])
+            return started
+
+    def _environment(self) -> dict[str, str]:
+        """Return the environment of `up`. It may have secrets, so only the coordinator keeps it."""
+        process = self.members[0]._process() if self._read() and self.members else None
+        if process is None:
+            text = f"the coordinator of cluster {self.name!r} is not running"
+            raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
+        return process.environ()
+
+    def _launch_of_running(self) -> _Launch:
+        """Return how version 0.1 has started the workers, from the command line of one."""
+        for member in self.members[1:]:
+            if (process := member._process()) is not None:
+                python, *words = process.cmdline()
+                target, _, _, _, _, *options, _ = words[words.index("worker") + 1 :]
+                return _Launch(python, process.cwd(), [target, *options], len(self.members) - 1)
+        text = f"cluster {self.name!r} was started by an earlier version, and has no workers left"
+        raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
+
+    def _retire(self, workers: list[Member]) -> None:
+        """Let workers finish their tasks and exit, however long that takes."""
+        for worker in workers:
+            worker.end()
+        self.members = [
+            replace(each, is_draining=True) if each in workers else each for each in self.members
+        ]
+        self._write()
+        _wait_ended([each for each in workers if not each.is_draining], _RETIRED_S)
+        self._read()
+        self._write()
 
     # --- end ---
 
@@ -180,6 +296,11 @@ class LocalCluster:
         The coordinator ends first and has `timeout_s` seconds for its jobs, as these need the
         workers.
         """
+        with self._locked():
+            self._read()
+            return self._stop(timeout_s)
+
+    def _stop(self, timeout_s: float) -> list[Member]:
         killed = list(_ended(self.members[:1], timeout_s))
         killed += _ended(self.members[1:], _KILLED_S if timeout_s else 0.0)
         shutil.rmtree(self.folder, ignore_errors=True)

@@ -55,6 +55,7 @@ class ServingOptions:
     trace_sample: float = 0.01
     as_json: bool = False
     service: str | None = None  # the name in traces, in place of those of the actor systems
+    captures_info: bool = False  # records from INFO up are made, also if stderr does not get them
 
     @classmethod
     def of(cls, options: Mapping[str, Any]) -> ServingOptions:
@@ -62,7 +63,8 @@ class ServingOptions:
         return cls(**{name: options[name] for name in SERVING})
 
 
-SERVING = tuple(field.name for field in fields(ServingOptions) if field.name != "service")
+_NO_OPTIONS = ("service", "captures_info")
+SERVING = tuple(field.name for field in fields(ServingOptions) if field.name not in _NO_OPTIONS)
 
 
 @dataclass(frozen=True)
@@ -148,21 +150,22 @@ def serving_options(function: F) -> F:
 def serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    describe: Callable[[Any], Announcement] | None,
+    describe: Callable[[Any], Announcement | None] | None,
     *,
     uvloop: bool = False,
-) -> None:
+) -> str | None:
     """Run a server until a signal comes, and exit with the right code. `describe(server)`
     returns what to print once the server has started; a supervised process has none. With
-    `uvloop`, that is used if it is installed.
+    `uvloop`, that is used if it is installed. Returns the URL that its health endpoints had.
     """
     with _logging(options):
         notice, loop = "" if describe is None else "draining", _uvloop() if uvloop else None
-        abandoned = run_interruptible(
+        abandoned, health = run_interruptible(
             _serve(make, options, describe), notice, loop, is_supervised=describe is None
         )
     if abandoned:
         click.get_current_context().exit(ExitCode.FAILED)
+    return health
 
 
 def _uvloop() -> Callable[[], asyncio.AbstractEventLoop] | None:
@@ -176,15 +179,15 @@ def _uvloop() -> Callable[[], asyncio.AbstractEventLoop] | None:
 async def _serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
-    describe: Callable[[Any], Announcement] | None,
-) -> int:
+    describe: Callable[[Any], Announcement | None] | None,
+) -> tuple[int, str | None]:
     async with (
         make() as server,
         _traces(server, options),
         _health(server, options.health) as health,
     ):
-        if describe is not None:
-            announce(describe(server), health, as_json=options.as_json)
+        if describe is not None and (started := describe(server)) is not None:
+            announce(started, health, as_json=options.as_json)
         try:
             await server.serve_forever()
         except asyncio.CancelledError:
@@ -195,7 +198,7 @@ async def _serve(
         if abandoned and server.systems:  # else its processes have logged it
             _logger.warning("calls cancelled at the drain timeout: %d", abandoned)
     await _end_tasks()
-    return abandoned
+    return abandoned, health
 
 
 def announce(started: Announcement, health: str | None, *, as_json: bool) -> None:
@@ -266,13 +269,26 @@ def _logging(options: ServingOptions) -> Iterator[None]:
     json_wanted = options.log_format == "json"
     handler.setFormatter(_JsonLines() if json_wanted else _Text(_TEXT_FORMAT))
     level = root.level
-    root.setLevel(options.log_level.upper())
+    wanted = logging.getLevelNamesMapping()[options.log_level.upper()]
+    root.setLevel(min(wanted, logging.INFO) if options.captures_info else wanted)
+    if root.level < wanted:
+        handler.addFilter(lambda record: record.levelno >= wanted or _has_own_level(record.name))
     root.addHandler(handler)
     try:
         yield
     finally:
         root.removeHandler(handler)
         root.setLevel(level)
+
+
+def _has_own_level(name: str) -> bool:
+    """Return whether the program has set the level of a logger, or of one above it."""
+    logger: logging.Logger | None = logging.getLogger(name)
+    while logger is not None and logger is not logging.root:
+        if logger.level:
+            return True
+        logger = logger.parent
+    return False
 
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"

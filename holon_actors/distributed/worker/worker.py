@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.actors.system import is_simulated
+from holon_actors.distributed.kept import KeptResults
 from holon_actors.distributed.messages import WorkerLeaving
 from holon_actors.distributed.peer_link import checked_urls, is_protected
+from holon_actors.distributed.worker.gil_watch import GilWatch
+from holon_actors.distributed.worker.task_limit import TaskLimitServer, count_tasks
 from holon_actors.distributed.worker.worker_actor import (
     ACTOR_NAME,
     FlowsChanged,
@@ -19,11 +25,14 @@ from holon_actors.distributed.worker.worker_actor import (
     WorkerActor,
 )
 from holon_actors.errors import ConfigError
-from holon_actors.runtime import Engine
-from holon_actors.serving import Catalog
+from holon_actors.flows import ISOLATIONS, Isolation
+from holon_actors.flows.requirements import labels_of
+from holon_actors.runtime import Engine, WrongIsolation
+from holon_actors.serving import Catalog, FlowServer
 from holon_actors.serving.catalog import Flows, ServedFlow
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, flow_server
+from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
 from holon_actors.util.cgroups import available_cores
 
 if TYPE_CHECKING:
@@ -43,11 +52,18 @@ class Worker(FlowHost):
       coordinators that the worker connects to.
     - `max_concurrency`: the number of concurrent tasks; by default that of `engine`, or else the
       number of cores.
+    - `labels`: what the worker has, such as "gpu". It runs a flow only if it has all the labels
+      that the flow `requires`.
+    - `isolation`: where flows run that set none. With "process", one worker uses all cores.
+    - `max_tasks`: the number of tasks after which a worker process is replaced, to free what they
+      leak. `isolation` then defaults to "process", and every flow must run in a process.
     - `engine`: runs the flows. By default the worker creates one.
     - `name`: identifies the worker in errors and reports; by default host and process.
     - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
     - `system`: an actor system to use. By default the worker creates one.
     """
+
+    _can_restart = False  # its own process, when that has run `max_tasks` tasks
 
     def __init__(
         self,
@@ -56,6 +72,9 @@ class Worker(FlowHost):
         bind: str | None = None,
         join: Sequence[str] = (),
         max_concurrency: int | None = None,
+        labels: str | Iterable[str] = (),
+        isolation: Isolation | None = None,
+        max_tasks: int | None = None,
         engine: Engine | None = None,
         name: str | None = None,
         advertise: str | None = None,
@@ -68,12 +87,25 @@ class Worker(FlowHost):
             raise ConfigError(
                 "Worker(...): pass bind= to listen for coordinators, or join= to connect to them"
             )
+        _check_settings(isolation, max_tasks, engine)
         slots = max_concurrency or _slots_of(engine)
         self.name = name or f"{socket.gethostname()}-{os.getpid()}"
+        self.labels = _checked_labels(labels)
         self._catalog = Catalog(flows)
         self._slots = slots
         self._join = checked_urls(join, protected=is_protected(system, security, insecure))
-        self._engine = engine or Engine(max_concurrency=slots, queue_size=_QUEUED_PER_SLOT * slots)
+        self._engine = engine or Engine(
+            max_concurrency=slots,
+            queue_size=_QUEUED_PER_SLOT * slots,
+            isolation=isolation or ("auto" if max_tasks is None else "process"),
+        )
+        self._max_tasks = max_tasks
+        if max_tasks is not None:
+            self._engine._process_settings.max_tasks = max_tasks
+            self._engine._process_settings.count_tasks = count_tasks
+        self._limit_reached = asyncio.Event()
+        self._kept = KeptResults()
+        self._gil_watch = GilWatch(self._engine, self.name)
         self._use_system(
             system,
             "worker",
@@ -99,19 +131,49 @@ class Worker(FlowHost):
             raise
 
     async def _start(self) -> None:
-        await self._start_engine(served.flow for served in self._catalog)
-        server = flow_server(
-            self._catalog,
-            self._engine,
-            self.system.loop,
-            rng=self.system.rng,
-            keeps_keys=False,
-            timeout=math.inf,
-        )
+        runnable = [served for served in self._catalog if self._has_labels_of(served)]
+        await self._start_engine(served.flow for served in runnable)
+        server = self._new_server(runnable)
         self._actor = self.system.spawn(
             WorkerActor, server, self.name, self._slots, self._join, name=ACTOR_NAME
         )
+        self._gil_watch.start()
         self._begin(server)
+
+    def _new_server(self, runnable: list[ServedFlow]) -> FlowServer:
+        catalog, engine, system = self._catalog, self._engine, self.system
+        if self._max_tasks is None or engine.state != "running":
+            return flow_server(
+                catalog, engine, system.loop, rng=system.rng, keeps_keys=False, timeout=math.inf
+            )
+        here = {served.name for served in runnable if self._counts_here(served)}
+        isolated = {served.name for served in runnable} - here
+        on_reached = self._limit_reached.set if here else None
+        return TaskLimitServer(catalog, engine, self._max_tasks, isolated, on_reached)
+
+    def _has_labels_of(self, served: ServedFlow) -> bool:
+        return labels_of(served.flow).issubset(self.labels)
+
+    def _counts_here(self, served: ServedFlow) -> bool:
+        """Return whether the tasks of a flow count towards `max_tasks` for this process. Raises
+        `ConfigError` if they do, and the process is not the worker's to restart.
+        """
+        where = "process"
+        if self._max_tasks is not None and not is_simulated(self.system.loop):
+            with suppress(WrongIsolation):  # each task gets that error
+                where = self._engine._isolations.placement_of(served.flow, None).isolation
+        if where != "process" and not self._can_restart:
+            raise ConfigError(
+                f"Worker(max_tasks={self._max_tasks}): flow {served.name!r} runs in your program's "
+                f'own process (isolation "{where}"), which a Worker cannot replace; give the flow '
+                'isolation="process", or use holon worker --max-tasks'
+            )
+        return where != "process"
+
+    async def _prepare_registered(self, served: ServedFlow) -> None:
+        if self._has_labels_of(served):
+            self._counts_here(served)
+            await super()._prepare_registered(served)
 
     def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:
         self._tell(FlowsChanged())
@@ -130,10 +192,29 @@ class Worker(FlowHost):
             if self._actor is not None:
                 await give_last_notice(self._actor, WorkerLeaving())
         finally:
+            self._gil_watch.stop()
             try:
                 await self._end_engine()
             finally:
                 await self._release_system(self._actor)
+
+
+def _check_settings(isolation: str | None, max_tasks: int | None, engine: Engine | None) -> None:
+    if max_tasks is not None:
+        check_integer("Worker(max_tasks)", max_tasks, 1)
+    if isolation is not None:
+        check_one_of("Worker(isolation)", isolation, ISOLATIONS)
+        if engine is not None:
+            raise ConfigError("Worker(isolation=..., engine=...): set the isolation on the Engine")
+
+
+def _checked_labels(labels: str | Iterable[str]) -> tuple[str, ...]:
+    is_one = isinstance(labels, str) or not isinstance(labels, Iterable)
+    listed: list[Any] = [labels] if is_one else list(labels)
+    for label in listed:
+        is_valid = isinstance(label, str) and label.split() == [label] and "," not in label
+        require("Worker(labels)", label, is_valid, 'labels such as "gpu", without spaces or commas')
+    return tuple(sorted(set(listed)))
 
 
 def _slots_of(engine: Engine | None) -> int:

@@ -1,0 +1,66 @@
+"""Options of `holon worker` and `holon coordinator`. `holon cluster up` passes most of them on, and
+makes them with its own `option`, which does not read the environment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import click
+
+from holon_actors.cli.options.params import DURATION
+from holon_actors.flows import ISOLATIONS
+
+__all__ = ["uvloop_option", "wait_for_workers_option", "worker_options"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def worker_options(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:
+    """Add `--label`, passed on as `labels`, `--isolation` and `--max-tasks`."""
+    label = option(
+        "--label",
+        "labels",
+        multiple=True,
+        callback=_labels,
+        metavar="LABEL",
+        help="A label that flows can require, such as gpu (repeatable, or comma-separated).",
+    )
+    isolation = option(
+        "--isolation",
+        type=click.Choice(ISOLATIONS),
+        help="Where to run flows that set no isolation. With process, one worker uses all cores."
+        "  [default: auto; process with --max-tasks]",
+    )
+    max_tasks = option(
+        "--max-tasks",
+        type=click.IntRange(min=1),
+        metavar="N",
+        help="Replace a process after it has run N tasks, to free what they leak.",
+    )
+    return lambda function: label(isolation(max_tasks(function)))
+
+
+def _labels(_context: click.Context, _option: click.Parameter, values: Any) -> tuple[str, ...]:
+    labels = tuple(label.strip() for value in values for label in value.strip(",").split(","))
+    for label in labels:
+        if label.split() != [label]:
+            raise click.BadParameter(f"{label!r} is not a label: use one word, such as gpu")
+    return labels
+
+
+def wait_for_workers_option(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:
+    """Add `--wait-for-workers`."""
+    return option(
+        "--wait-for-workers",
+        type=DURATION,
+        metavar="DURATION",
+        help="Time that a job waits for a worker that can run it, before it fails.",
+    )
+
+
+def uvloop_option(function: F) -> F:
+    """Add `--no-uvloop`."""
+    text = "Do not use uvloop, even if it is installed."
+    return click.option("--no-uvloop", is_flag=True, help=text)(function)

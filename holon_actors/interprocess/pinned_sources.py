@@ -1,0 +1,62 @@
+"""Lets a process that starts later run the code that an earlier one has imported.
+
+A worker starts processes for as long as it runs. If they read the user's files again, an edit would
+change the code behind the fingerprint that the worker has reported, or break it. Installed packages
+are left out. Worker processes import this module, so it must stay light.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from importlib.machinery import SourceFileLoader
+from typing import Any
+
+__all__ = ["imported_sources", "pin_sources"]
+
+_INSTALLED = frozenset({"site-packages", "dist-packages"})
+_OWN = frozenset({"holon_actors", "holon_transports", "__main__"})
+
+
+def imported_sources() -> dict[str, bytes]:
+    """Return the source of each module of the user that is imported, by its real path."""
+    sources = {}
+    for name, module in tuple(sys.modules.items()):
+        top = name.partition(".")[0]
+        if top in _OWN or top in sys.stdlib_module_names:
+            continue
+        # Not `getattr`, which runs the code of a lazy module.
+        with suppress(AttributeError, OSError):
+            loader = object.__getattribute__(module, "__loader__")
+            if isinstance(loader, SourceFileLoader) and _is_users(loader.path):
+                sources[_real(loader.path)] = loader.get_data(loader.path)
+    return sources
+
+
+def pin_sources(sources: Mapping[str, bytes]) -> None:
+    """Make this process import these sources in place of what their files contain."""
+    if not sources:
+        return
+    get_data, path_stats = SourceFileLoader.get_data, SourceFileLoader.path_stats
+
+    def pinned_data(loader: SourceFileLoader, path: str) -> bytes:
+        source = sources.get(_real(path))
+        return get_data(loader, path) if source is None else source
+
+    def pinned_stats(loader: SourceFileLoader, path: str) -> Mapping[str, Any]:
+        if _real(path) in sources:
+            raise OSError("no bytecode is read or written for a pinned source")
+        return path_stats(loader, path)
+
+    SourceFileLoader.get_data = pinned_data  # type: ignore[method-assign, assignment]
+    SourceFileLoader.path_stats = pinned_stats  # type: ignore[method-assign, assignment]
+
+
+def _is_users(path: str) -> bool:
+    return _INSTALLED.isdisjoint(path.split(os.sep))  # noqa: PTH206  # pathlib is not loaded here
+
+
+def _real(path: str) -> str:
+    return os.path.realpath(path) if os.fspath(path).endswith(".py") else path
