@@ -66,6 +66,7 @@ EXTRAS = {
     "yaml": {"pyyaml": "yaml"},
     "testing": {"hypothesis": "hypothesis"},
     "fast": {"uvloop": "uvloop"},
+    "tables": {"pyarrow": "pyarrow"},
     "ray": {"ray": "ray"},
     "dask": {"distributed": "distributed"},
 }
@@ -84,6 +85,7 @@ USES = {
     "yaml": "input in YAML",
     "testing": "strategies and stateful tests for Hypothesis",
     "fast": "a faster event loop",
+    "tables": "sending pandas DataFrames between processes",
     "ray": "running flows on a Ray cluster",
     "dask": "running flows on a Dask cluster",
 }

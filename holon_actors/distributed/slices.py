@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+import sys
+from array import array
+from collections import deque
 from collections.abc import Generator, Sequence
 from io import BytesIO
 from itertools import chain
 from typing import Any
 
 from holon_actors.distributed.errors import NotPartitionable
+from holon_actors.distributed.table_slices import (
+    joined_tables,
+    library_of,
+    sliced_table,
+    table_bytes,
+)
 
 __all__ = ["check_partitionable", "join", "join_neighbours", "joining", "sliced"]
 
@@ -17,13 +26,17 @@ JOIN_BYTES = 2**20  # slices this large are worth a call of their own, without a
 
 def check_partitionable(data: Any, name: str) -> int:
     """Return the number of elements. Raises `NotPartitionable`."""
+    if library_of(data) == "polars" and hasattr(data, "collect"):
+        raise NotPartitionable(
+            f"partition={name!r}: a polars LazyFrame is a query, not data: call collect() first"
+        )
     try:
         count = len(data)
-        data[0:0]  # a dict or a set has a length too
+        sliced(data, 0, 0)  # a dict or a set has a length too
     except (TypeError, KeyError, ValueError, AttributeError) as error:
         raise NotPartitionable(
             f"partition={name!r}: data of type {type(data).__name__} cannot be sliced; use"
-            " a list, a tuple, a string, bytes or an array, or map() for single items"
+            " a list, a tuple, a string, bytes, an array or a table, or map() for single items"
         ) from error
     return count
 
@@ -32,12 +45,14 @@ def sliced(data: Any, start: int, stop: int) -> Any:
     """Return the elements or rows from `start` to `stop`, by position. A range gives a list."""
     if type(data) is list:
         return data[start:stop]
-    piece = getattr(data, "iloc", data)[start:stop]
+    if library_of(data) is not None:
+        return sliced_table(data, start, stop)
+    piece = data[start:stop]
     return list(piece) if isinstance(piece, range) else piece
 
 
 def join(parts: Sequence[Any]) -> Any:
-    """Return slices in a row as one: lists, tuples, text, bytes and numpy arrays."""
+    """Return slices in a row as one: lists, tuples, text, bytes, arrays and tables."""
     steps = joining(parts)
     while True:
         try:
@@ -53,6 +68,8 @@ def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
     if len(parts) == 1:
         return parts[0]
     first = parts[0]
+    if any(map(library_of, parts)):
+        return joined_tables(parts)
     if isinstance(first, str):
         return "".join(parts)
     if isinstance(first, bytes | bytearray | memoryview):
@@ -61,6 +78,12 @@ def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
         return tuple(chain.from_iterable(parts))
     if type(first).__module__ == "numpy":
         return (yield from _joining_arrays(parts))
+    if type(first).__module__.startswith("numpy.ma"):
+        return sys.modules["numpy.ma"].concatenate(parts)
+    if isinstance(first, deque):
+        return deque(chain.from_iterable(parts), first.maxlen)
+    if isinstance(first, array):
+        return array(first.typecode, chain.from_iterable(parts))
     return list(chain.from_iterable(parts))
 
 
@@ -97,6 +120,8 @@ def join_neighbours(parts: Sequence[Any]) -> list[Any]:
     """Join small slices in a row, and leave large ones as they are. Lists become one, as their
     elements are not copied.
     """
+    if len(parts) == 1:
+        return [parts[0]]
     groups: list[list[Any]] = []
     size = JOIN_BYTES
     for part in parts:
@@ -111,4 +136,6 @@ def join_neighbours(parts: Sequence[Any]) -> list[Any]:
 
 def _copied_bytes(part: Any) -> int:
     """Return how many bytes it takes to join a slice with others."""
+    if library_of(part) is not None:
+        return table_bytes(part)
     return len(part) if isinstance(part, str | bytes) else int(getattr(part, "nbytes", 0))

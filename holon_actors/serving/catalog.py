@@ -10,6 +10,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
 from holon_actors.runtime.streaming import is_generator
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
+from holon_actors.serving.hinted_classes import allow_hinted_classes
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Catalog", "Flows", "ServedFlow"]
@@ -89,6 +90,7 @@ class Catalog:
         versions = self._flows.setdefault(name, {})
         if entry.version in versions:
             raise ConfigError(f"a flow {name!r} with version {entry.version!r} is already served")
+        allow_hinted_classes(made)
         versions[entry.version] = entry
         return entry
 

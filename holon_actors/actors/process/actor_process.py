@@ -81,9 +81,6 @@ class ActorProcess:
         make = system._context.copy().run
         self._pipe: Pipe = make(self._make_pipe, ours)
         self.rpc = RpcConnection(system, system.ref, self._pipe)
-        # The codec never imports a module on behalf of a peer. The actor's process trusts this
-        # process, and is told to import numpy by LOAD_NUMPY when a numpy value is sent.
-        self.rpc.numpy = False
         self._calls = SystemCalls(self.rpc)
         self.rpc.handlers.update(
             {

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import sys
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -84,8 +83,6 @@ class RpcConnection:
         self._resolve = resolve
         self._number = 0
         self._held_back = b""
-        self.numpy = True  # the other end has loaded numpy, or need not be told to
-        self._types_seen = 0  # number of encoded types that were checked for numpy
         self.logs: LogSender | None = None  # sends this process's log records to the other end
         self._logs_announced = 0
         self._encoder = Encoder(LIMITS, reference=(ActorRef, text_of))
@@ -99,9 +96,6 @@ class RpcConnection:
         and then sends no part of the item.
         """
         packed = self._encoder.pack(header, value)
-        if not self.numpy and "numpy" in sys.modules and self._has_packed_numpy():
-            self.numpy = True
-            packed = self._encoder.pack((_protocol.LOAD_NUMPY,), None) + packed
         if self.logs is not None and self.logs.sent != self._logs_announced:
             self._logs_announced = self.logs.sent
             packed = self._encoder.pack((_protocol.LOGGED,), None) + packed
@@ -111,14 +105,6 @@ class RpcConnection:
         if self._held_back:
             packed, self._held_back = self._held_back + packed, b""
         self.pipe.send([packed, *self._encoder.take()])
-
-    def _has_packed_numpy(self) -> bool:
-        """Return whether a numpy value has been encoded so far."""
-        types = self._encoder._lowerers
-        if len(types) == self._types_seen:
-            return False
-        self._types_seen = len(types)
-        return any(cls.__module__.partition(".")[0] == "numpy" for cls in types)
 
     @property
     def is_full(self) -> bool:

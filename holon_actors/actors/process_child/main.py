@@ -136,7 +136,6 @@ class _ActorRunner:
                 _protocol.RETIRE: self._on_retire,
                 _protocol.FINISH: self._on_finish,
                 _protocol.CANCEL: self._on_cancel,
-                _protocol.LOAD_NUMPY: self._on_load_numpy,
                 _protocol.LOG_LEVELS: self._on_log_levels,
             }
         )
@@ -380,10 +379,6 @@ class _ActorRunner:
 
     def _on_event(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._system.events.publish(unpacked_event(self.rpc.value(item, buffers)))
-
-    def _on_load_numpy(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        # The parent process uses numpy, and sends its values.
-        import numpy  # noqa: F401, ICN001, PLC0415
 
     def dead_letter(
         self, message: Any, sender: ActorRef[Any] | None, recipient: ActorRef[Any], reason: str

@@ -123,9 +123,7 @@ class ParentCalls:
                     self._keep(item, frames[1:])
 
     def _is_awaited(self, item: list[Any]) -> bool:
-        if item[0] in _REPLIES:
-            return isinstance(self._rpc.requests.get(item[1]), Reply)
-        return bool(item[0] == _protocol.LOAD_NUMPY)  # a reply may follow that needs numpy
+        return item[0] in _REPLIES and isinstance(self._rpc.requests.get(item[1]), Reply)
 
     def _keep(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         if not self._kept:

@@ -7,7 +7,7 @@ from typing import Any
 import msgpack  # type: ignore[import-untyped]
 import numpy as np
 import pytest
-from holon_transports.codec import Limits, dumps, loads
+from holon_transports.codec import Decoder, Encoder, Limits, dumps, loads
 from holon_transports.codec._marks import Code
 from holon_transports.errors import CodecError
 from hypothesis import given, settings
@@ -39,7 +39,7 @@ def test_an_array_comes_back_as_it_was(array: Any, data: st.DataObject) -> None:
     assert type(back) is np.ndarray
     assert (back.dtype, back.dtype.str, back.shape) == (array.dtype, array.dtype.str, array.shape)
     assert back.tobytes() == array.tobytes()
-    assert not back.flags.writeable
+    assert back.flags.writeable
 
 
 @pytest.mark.parametrize("order", ["C", "F"])
@@ -64,6 +64,63 @@ def test_a_text_scalar_keeps_its_zeros(scalar: Any) -> None:
     assert list(back) == list(scalar)
 
 
+RECORDS = np.array([(1, (2.0, 3.0), "a")], [("id", "i4"), ("at", "f8", (2,)), ("name", "U3")])
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        RECORDS,
+        RECORDS[:0],
+        RECORDS[0],
+        RECORDS[["name", "id"]],
+        RECORDS.view(np.recarray),
+        RECORDS.view(np.recarray)[0],
+        RECORDS.dtype,
+        np.dtype("f4"),
+        np.zeros((2, 2), np.dtype("u1,f8", align=True)),
+        np.zeros(2, "V8"),
+        np.array([[1, "a"], [None, 2.5]], object).T,
+        np.array(["a", None], np.dtypes.StringDType(na_object=None)),
+        np.ma.masked_array([1, 2], [True, False], fill_value=7),
+        np.ma.masked_array([1.5]),
+        np.ma.masked,
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_records_objects_and_masks_arrive_as_they_were(value: Any) -> None:
+    back = loads(dumps(value))
+    assert (type(back), repr(back)) == (type(value), repr(value))
+
+
+def test_fields_that_a_view_leaves_out_are_not_sent() -> None:
+    people = np.array([(1, b"secret", 2)], [("a", "i4"), ("password", "S6"), ("b", "i4")])
+    assert b"secret" not in dumps(people[["a", "b"]])
+
+
+@pytest.mark.parametrize("size", [0, 10, 10_000])
+def test_a_change_of_an_array_shows_neither_at_its_sender_nor_in_a_second_copy(size: int) -> None:
+    sent, encoder = np.zeros(size), Encoder()
+    frame = encoder.pack((), sent)
+
+    def received() -> Any:
+        decoder = Decoder()
+        [item] = decoder.items(frame)
+        return decoder.value(*item, encoder.buffers)
+
+    received()[:] = 1
+    assert not sent.any()
+    assert not received().any()
+
+
+def test_an_array_takes_over_a_writable_buffer_without_a_copy() -> None:
+    encoder, decoder = Encoder(), Decoder()
+    [item] = decoder.items(encoder.pack((), np.zeros(20_000, "u1")))
+    buffer = bytearray(encoder.buffers[0])
+    decoder.value(*item, [memoryview(buffer)])[0] = 7
+    assert buffer[0] == 7
+
+
 class Sub(np.ndarray):
     pass
 
@@ -72,15 +129,13 @@ class Sub(np.ndarray):
     "value",
     [
         np.array([object()]),
-        np.zeros(2, dtype="i4,f8"),
-        np.zeros(2, dtype="V8"),
+        np.zeros(2, dtype="i4,O"),
+        np.zeros(2, dtype=np.dtype("f8", metadata={"unit": "m"})),
         np.zeros(2).view(Sub),
-        np.ma.masked_array([1, 2], [True, False]),
-        np.zeros(1, dtype="i4,f8")[0],
     ],
     ids=lambda value: f"{type(value).__name__}-{value.dtype}",
 )
-def test_what_is_more_than_numbers_is_refused(value: Any) -> None:
+def test_an_array_that_would_change_is_refused(value: Any) -> None:
     with pytest.raises(CodecError):
         dumps(value)
 

@@ -206,25 +206,6 @@ def test_one_bad_item_harms_no_other() -> None:
     assert (second.message, second.field) == (f"{__name__}.Order", "lines")
 
 
-def test_an_array_is_a_read_only_view_of_the_frame() -> None:
-    encoder, data = Encoder(), bytearray(np.arange(10_000.0).tobytes())
-    [item] = Decoder().items(encoder.pack((), np.arange(10_000.0)))
-    encoder.take()
-    back = Decoder().value(*item, [data])
-    assert np.shares_memory(back, np.frombuffer(data))
-    with pytest.raises(ValueError, match="read-only"):
-        back[0] = 1
-
-
-def test_numpy_is_not_loaded_for_a_peer(monkeypatch: pytest.MonkeyPatch) -> None:
-    frames = [frame_of(np.arange(3)), frame_of(np.float32(1))]
-    monkeypatch.delitem(sys.modules, "numpy")
-    for frame in frames:
-        [error] = decoded(frame)
-        assert "numpy is not imported" in error.reason
-    assert "numpy" not in sys.modules
-
-
 def peak_of(frame: bytes, limits: Limits | None = None) -> int:
     decoder = Decoder(limits)
     tracemalloc.start()

@@ -1,5 +1,5 @@
-"""Encodes values as msgpack and decodes them. Only allowed classes are decoded, and no module is
-imported because a message names it.
+"""Encodes values as msgpack and decodes them. Only allowed classes are decoded, and a message can
+cause an import only of the libraries in `adapters`.
 
 A value arrives with the type that was sent, or decoding fails. `Encoder` and `Decoder` are the two
 ends of a session; `dumps` and `loads` do the same for a single value that is stored.

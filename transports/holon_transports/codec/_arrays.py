@@ -1,22 +1,30 @@
-"""Encodes numpy arrays and scalars. Uses numpy if the program has imported it, and never imports
-it.
-"""
+"""Encodes numpy arrays and scalars. numpy is imported when its first value is received."""
 
 from __future__ import annotations
 
 import math
 import re
 import sys
-from typing import TYPE_CHECKING, Any
+from functools import cache
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_transports.codec._marks import PACKED, Code
+from holon_transports.codec.adapters import imported
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
 if TYPE_CHECKING:
     from holon_transports.codec.encoder import Encoder
 
-__all__ = ["lift_array", "lift_scalar", "lower_array", "lower_scalar"]
+__all__ = [
+    "SpecialArray",
+    "is_simple",
+    "lift_array",
+    "lift_scalar",
+    "lower_array",
+    "lower_scalar",
+    "simple_dtype",
+]
 
 # Byte order, kind, width and time unit: numpy's text for dtypes without objects or fields.
 _DTYPE = re.compile(r"[<>|][biufcSUmM][1-9][0-9]{0,8}(\[[0-9]{0,9}[A-Za-z]{1,8}\])?", re.ASCII)
@@ -25,22 +33,36 @@ _TEXTS: dict[str, type] = {"S": bytes, "U": str}
 _AXES_MAX = 64  # the maximum of numpy 2; numpy 1 allows half as many
 
 
+class SpecialArray(NamedTuple):
+    """An array whose dtype is not simple. `_numpy` has the adapter for it."""
+
+    array: Any
+
+
+def is_simple(dtype: Any) -> bool:
+    """Return whether a dtype is one of numbers, bools, times or fixed-width strings."""
+    return _DTYPE.fullmatch(dtype.str) is not None and not dtype.metadata
+
+
+def simple_dtype(text: Any) -> Any:
+    """Return the simple dtype with a received name."""
+    return _numpy_and_dtype(text)[1]
+
+
 def _dtype_text(dtype: Any) -> str:
-    if not _DTYPE.fullmatch(dtype.str) or dtype.metadata:
-        raise CodecError(
-            f"a numpy dtype of {dtype!s}: only numbers, bools, times and fixed-width strings "
-            "can be serialized"
-        )
+    if not is_simple(dtype):
+        raise CodecError(f"a numpy dtype of {dtype!s} cannot be serialized")
     return str(dtype.str)
 
 
-def lower_array(encoder: Encoder, value: Any, left: int) -> list[Any]:
+def lower_array(encoder: Encoder, value: Any, left: int) -> Any:
     """Return dtype, order, shape and content. The content is not copied if it is contiguous."""
-    dtype = _dtype_text(value.dtype)
+    if not is_simple(value.dtype):
+        return encoder.lower(SpecialArray(value), left)
     order = "F" if value.flags.fnc else "C"
     flat = sys.modules["numpy"].ascontiguousarray(value.reshape(-1, order=order))
     content = encoder.content(memoryview(flat.view("u1")))
-    return [PACKED[Code.ARRAY], dtype, order, list(value.shape), content]
+    return [PACKED[Code.ARRAY], value.dtype.str, order, list(value.shape), content]
 
 
 def lower_scalar(encoder: Encoder, value: Any, left: int) -> list[Any]:
@@ -52,17 +74,20 @@ def lower_scalar(encoder: Encoder, value: Any, left: int) -> list[Any]:
     return [PACKED[Code.SCALAR], _dtype_text(value.dtype), value.tobytes()]
 
 
+@cache  # not `sys.modules`, which has a module while another thread still imports it
+def _numpy() -> Any:
+    return imported("numpy", "receiving a numpy value")
+
+
 def _numpy_and_dtype(text: Any) -> tuple[Any, Any]:
-    numpy = sys.modules.get("numpy")
-    if numpy is None:
-        raise CodecError("received a numpy value, but numpy is not imported: import it first")
+    numpy = _numpy()
     if not (type(text) is str and _DTYPE.fullmatch(text)):
         raise CodecError(f"{str(text)[:64]!r} is not a serializable dtype")
     return numpy, numpy.dtype(text)
 
 
 def lift_array(text: Any, order: Any, shape: Any, content: Buffer) -> Any:
-    """Return the array as a read-only view of the received bytes. Copy it to change it."""
+    """Return a writable array. It takes over a writable buffer, and copies any other."""
     numpy, dtype = _numpy_and_dtype(text)
     if order not in ("C", "F") or type(shape) is not list:
         raise CodecError("a numpy array without an order and a shape")
@@ -73,10 +98,10 @@ def lift_array(text: Any, order: Any, shape: Any, content: Buffer) -> Any:
             f"{len(content)} bytes do not make a {dtype} array of the shape {shape[:8]}"
         )
     if not content:  # numpy makes no views of empty buffers
-        empty = numpy.empty(shape, dtype, order)
-        empty.flags.writeable = False
-        return empty
-    flat = numpy.frombuffer(memoryview(content).toreadonly(), dtype=dtype)
+        return numpy.empty(shape, dtype, order)
+    flat = numpy.frombuffer(content, dtype=dtype)
+    if not (flat.flags.writeable and flat.flags.aligned):
+        flat = flat.copy()
     return flat.reshape(shape, order=order)
 
 

@@ -12,7 +12,7 @@ import typing
 from collections.abc import Callable
 from typing import Any
 
-from holon_transports.codec._hints import resolved_hints
+from holon_transports.codec._hints import is_typed_dict, required_keys, resolved_hints
 
 __all__ = ["ANYTHING", "LEAVES", "Check", "check_of"]
 
@@ -69,14 +69,14 @@ def _compile(hint: Any, within: tuple[Any, ...]) -> Check:
         return ANYTHING
     origin = typing.get_origin(hint)
     if origin is None:
-        if typing.is_typeddict(hint):
+        if is_typed_dict(hint):
             return _typed_dict(hint, (*within, hint))
         return _of_class(hint) if isinstance(hint, type) else ANYTHING
     if origin in _COMPILERS and _is_specific(hint):
         check = _COMPILERS[origin](hint, (*within, hint))
         check.text = str(hint)
         return check
-    return _of_class(origin) if isinstance(origin, type) else ANYTHING
+    return _compile(origin, within) if isinstance(origin, type) else ANYTHING
 
 
 def _is_specific(hint: Any) -> bool:
@@ -189,7 +189,7 @@ def _mapping(hint: Any, within: tuple[Any, ...]) -> Check:
 def _typed_dict(cls: Any, within: tuple[Any, ...]) -> Check:
     hints, _ = resolved_hints(cls)
     checks = {key: _compile(hint, within) for key, hint in hints.items()}
-    required: frozenset[str] = cls.__required_keys__
+    required = required_keys(cls)
 
     def fits(value: Any) -> bool:
         return (

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holon_transports.codec._checks import ANYTHING, Check
+from holon_transports.codec._scripts import is_script_name
 from holon_transports.codec._shapes import Shape
 from holon_transports.codec.adapters import adapter_named
 from holon_transports.codec.limits import Limits
@@ -105,7 +106,9 @@ def _unknown(name: str) -> str:
         " register_message it"
     )
     twin = f"__main__.{last}"
-    if module == "__main__" or REGISTRY.find(twin) is not None:
+    if is_script_name(name):
+        remedy = "no flow here has a type hint that names the class of that script"
+    elif module == "__main__" or REGISTRY.find(twin) is not None:
         both = "a script is the module __main__ only in its own process"
         remedy = f"{both}; put the class in a module that both sides import"
         if module != "__main__":

@@ -6,14 +6,17 @@ be resolved (a class local to a function, a name imported only for type checkers
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
 import sys
 import types
 import typing
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
-__all__ = ["reached_classes", "resolved_hints"]
+from holon_transports.codec._models import is_model
+
+__all__ = ["field_hints", "is_typed_dict", "reached_classes", "required_keys", "resolved_hints"]
 
 
 def resolved_hints(cls: type) -> tuple[dict[str, Any], bool]:
@@ -39,6 +42,42 @@ def _one_by_one(cls: type) -> dict[str, Any]:
     return hints
 
 
+def is_typed_dict(hint: Any) -> bool:
+    """Return whether a hint is a `TypedDict`, also one of `typing_extensions`."""
+    return isinstance(hint, type) and issubclass(hint, dict) and hasattr(hint, "__total__")
+
+
+def required_keys(cls: Any) -> frozenset[str]:
+    """Return the required keys of a `TypedDict`, which itself overlooks a `NotRequired` in an
+    annotation that is a string.
+    """
+    return frozenset(
+        key for key in cls.__required_keys__ if "NotRequired[" not in str(cls.__annotations__[key])
+    )
+
+
+def field_hints(cls: Any) -> list[Any]:
+    """Return the hints of the fields of a dataclass, model, named tuple or `TypedDict`, and the
+    arguments of its generic bases.
+    """
+    found = []
+    names: Iterable[str]
+    if dataclasses.is_dataclass(cls):
+        names = [field.name for field in dataclasses.fields(cls)]
+    elif is_model(cls):
+        names = cls.model_fields
+        found = [field.annotation for field in cls.model_fields.values()]  # with type arguments
+    elif issubclass(cls, tuple):
+        names = getattr(cls, "_fields", ())
+    elif is_typed_dict(cls):
+        names = cls.__annotations__
+    else:
+        return []
+    hints = resolved_hints(cls)[0]
+    found += [typing.get_args(base) for base in getattr(cls, "__orig_bases__", ())]
+    return [*found, *(hints.get(name) for name in names)]
+
+
 def reached_classes(hint: Any) -> Iterator[type]:
     """Yield the classes named in a hint, also within `list[...]`, `X | None` and the like."""
     seen: list[Any] = []  # a list of hints, since a type alias may contain itself
@@ -53,6 +92,8 @@ def reached_classes(hint: Any) -> Iterator[type]:
             yield part
         if origin is typing.Literal:
             todo.extend(type(value) for value in typing.get_args(part))
+        elif origin is typing.Annotated:
+            todo.append(typing.get_args(part)[0])
         elif origin is not None:
             todo.extend((origin, *typing.get_args(part)))
         elif isinstance(part, list | tuple):  # the arguments of Callable

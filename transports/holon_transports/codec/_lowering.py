@@ -13,12 +13,13 @@ import decimal
 import enum
 import sys
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, MappingView
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_transports.codec import _arrays, _zones
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._marks import PACKED, Code
+from holon_transports.codec.adapters import LIBRARIES, adapter_for
 from holon_transports.errors import CodecError
 
 if TYPE_CHECKING:
@@ -190,19 +191,26 @@ def _reference(to_text: Callable[[Any], str]) -> Lowerer:
     return lower
 
 
+def _is_supported(cls: type) -> bool:
+    is_array = cls is getattr(sys.modules.get("numpy"), "ndarray", None)
+    return is_array or cls in LOWERERS or cls in LEAVES or adapter_for(cls) is not None
+
+
 def _reason_against(cls: type) -> str:
     name = f"{cls.__module__}.{cls.__qualname__}"
     if dataclasses.is_dataclass(cls) or issubclass(cls, enum.Enum) or hasattr(cls, "_fields"):
         return (
             f"{name} is not a message class here: write @message above it, or call "
-            f"register_message({cls.__name__})"
+            f"register_message({cls.__name__}), or name it in a type hint of the flow"
         )
-    base = next((base for base in cls.__mro__ if base in LOWERERS or base in LEAVES), None)
+    base = next((base for base in cls.__mro__ if _is_supported(base)), None)
     if base is not None:
         return f"{name} would arrive as a plain {base.__name__}: convert it before sending"
     reason = f"a value of {name} cannot be serialized"
     package = cls.__module__.partition(".")[0]
-    if package in sys.stdlib_module_names or issubclass(cls, BaseException):
+    if issubclass(cls, Iterator | MappingView):
+        return f"{reason}: convert it with list()"
+    if package in (*sys.stdlib_module_names, *LIBRARIES) or issubclass(cls, BaseException):
         return reason
     return (
         f"{reason}: write @message above `class {cls.__name__}`, and its fields as `name: type` "

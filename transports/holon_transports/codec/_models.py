@@ -58,12 +58,14 @@ def builder(cls: Any, wire_name: str) -> Callable[[dict[str, Any]], Any]:
     pydantic = sys.modules["pydantic"]
     aliases = {name: _alias(name, info, cls, wire_name) for name, info in cls.model_fields.items()}
     names = {alias: name for name, alias in aliases.items()}
+    # Such a model stores the values of enums, which strict validation would reject.
+    strict = not cls.model_config.get("use_enum_values")
     root = issubclass(cls, pydantic.RootModel)
 
     def validated(values: dict[str, Any], extra: dict[str, Any]) -> Any:
         given = {aliases[name]: value for name, value in values.items()} | extra
         try:
-            return cls.model_validate(given["root"] if root else given, strict=True)
+            return cls.model_validate(given["root"] if root else given, strict=strict)
         except pydantic.ValidationError as error:
             first = error.errors(include_url=False)[0]
             where = str(first["loc"][0]) if first["loc"] else None

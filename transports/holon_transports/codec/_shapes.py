@@ -45,6 +45,7 @@ class Shape:
     positional: bool = False  # the constructor takes the fields by position, in their order
     checked: bool = True  # by the field's type hints; False: `build` checks
     hints: dict[str, Any] | None = None  # of the fields, if they are not those of the class
+    subclasses: bool = False  # of an adapter: it also serves those that the same library defines
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -83,9 +84,10 @@ def can_travel(cls: object) -> bool:
     return dataclasses.is_dataclass(cls) or _is_named_tuple(cls) or _models.is_model(cls)
 
 
-def shape_of(cls: type, name: str) -> Shape:
+def shape_of(cls: type, name: str, *, whole: bool = False) -> Shape:
     """Return the shape of a class. Raises `CodecError` if its constructor does not take its
-    fields.
+    fields. With `whole`, a dataclass also has the fields that its constructor does not take, if
+    they count for its equality.
     """
     if issubclass(cls, enum.Enum):
         return _enum(cls, name)
@@ -93,7 +95,8 @@ def shape_of(cls: type, name: str) -> Shape:
         return _model(cls, name)
     if _is_named_tuple(cls):
         return _named_tuple(cls, name)
-    return _dataclass(cls, name)
+    shape = _dataclass(cls, name)
+    return _with_later_fields(shape) if whole else shape
 
 
 def _is_named_tuple(cls: type) -> bool:
@@ -156,6 +159,22 @@ def _dataclass(cls: Any, name: str) -> Shape:
     positional = _positional(cls, fields, name)
     reader = _attributes(tuple(field.name for field in fields))
     return Shape(cls, name, "record", fields, reader, lambda values: cls(**values), positional)
+
+
+def _with_later_fields(shape: Shape) -> Shape:
+    later = [each.name for each in dataclasses.fields(shape.cls) if each.compare and not each.init]
+    if not later:
+        return shape
+
+    def build(values: dict[str, Any]) -> Any:
+        made = shape.build({name: value for name, value in values.items() if name not in later})
+        for name in values.keys() & later:
+            object.__setattr__(made, name, values[name])
+        return made
+
+    fields = (*shape.fields, *(Field(name, optional=True) for name in later))
+    read = _attributes(tuple(field.name for field in fields))
+    return dataclasses.replace(shape, fields=fields, read=read, build=build, positional=False)
 
 
 def _attributes(names: tuple[str, ...]) -> Callable[[Any], list[Any]]:

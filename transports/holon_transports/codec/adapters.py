@@ -17,7 +17,16 @@ from typing import Any
 from holon_transports.codec._shapes import Field, Shape, shape_of
 from holon_transports.errors import CodecError
 
-__all__ = ["adapter", "adapter_for", "adapter_named", "imported", "sent_name", "shape_of"]
+__all__ = [
+    "LIBRARIES",
+    "adapter",
+    "adapter_for",
+    "adapter_named",
+    "check_table",
+    "imported",
+    "sent_name",
+    "shape_of",
+]
 
 _KIND = "adapted"
 # Part of the name on the wire, since the name is all that an earlier release shows in its error.
@@ -25,8 +34,17 @@ _FOR_EARLIER_RELEASES = " (upgrade Holon to receive it)"
 _OUTCOMES = "holon_actors.flows.results"
 _OK = f"{_OUTCOMES}.Ok"  # earlier releases have sent it as a registered dataclass
 
+_STANDARD = (
+    *("array", "builtins", "collections", "datetime", "fractions"),
+    *("ipaddress", "pathlib", "types", "zoneinfo"),
+)
+LIBRARIES = ("numpy", "pandas", "polars", "pyarrow")
+
 # The module whose `ADAPTERS` has the classes of a package or module.
 _PROVIDERS = {
+    **dict.fromkeys(_STANDARD, "holon_transports.codec._standard"),
+    "holon_transports.codec._arrays": "holon_transports.codec._numpy",
+    **{name: f"holon_transports.codec._{name}" for name in LIBRARIES},
     # An `Err` needs the errors of actors, which are in a layer above the transports.
     _OUTCOMES: "holon_actors.runtime.outcome_adapters",
 }
@@ -35,7 +53,12 @@ _INSTALL = {"pyarrow": "'holon-actors[tables]'"}
 
 
 def adapter(
-    cls: type, name: str, read: Callable[[Any], list[Any]], build: Callable[..., Any]
+    cls: type,
+    name: str,
+    read: Callable[[Any], list[Any]],
+    build: Callable[..., Any],
+    *,
+    subclasses: bool = False,
 ) -> Shape:
     """Return the shape of a class. Its fields are the parameters of `build`, whose type hints are
     checked before it is called. `read` returns their values in a new list.
@@ -43,21 +66,41 @@ def adapter(
     parameters = inspect.signature(build).parameters.values()
     fields = tuple(Field(each.name, each.default is not each.empty) for each in parameters)
     hints = typing.get_type_hints(getattr(build, "func", build))
-    return Shape(cls, name, _KIND, fields, read, lambda values: build(**values), hints=hints)
+    return Shape(
+        cls,
+        name,
+        _KIND,
+        fields,
+        read,
+        lambda values: build(**values),
+        hints=hints,
+        subclasses=subclasses,
+    )
 
 
 @lru_cache(1024)
 def adapter_for(cls: type) -> Shape | None:
-    """Return the adapter of exactly this class, or None. An adapter for a base class serves the
-    subclasses that its own library defines, if that library is pyarrow.
+    """Return the adapter of a class, or None. A user's subclass has none: it would arrive as its
+    base.
     """
     package = cls.__module__.partition(".")[0]
     provider = _PROVIDERS.get(cls.__module__) or _PROVIDERS.get(package)
     if provider is None:
         return None
     adapters: tuple[Shape, ...] = imported(provider, f"sending a {cls.__qualname__}").ADAPTERS
-    served = cls.__mro__ if package == "pyarrow" else (cls,)  # it has a class for each data type
-    return next((shape for shape in adapters if shape.cls in served), None)
+    for shape in adapters:
+        if shape.cls is cls or (shape.subclasses and issubclass(cls, shape.cls)):
+            return shape
+    return None
+
+
+def check_table(value: Any) -> None:
+    """Raise `CodecError` if a value is a table of pandas with a column that cannot be sent. Its
+    slices may not show that: each may have values of only one of the column's types.
+    """
+    shape = adapter_for(type(value))
+    if shape is not None and shape.name in ("pandas.DataFrame", "pandas.Series"):
+        import_module(_PROVIDERS["pandas"]).check_columns(value)
 
 
 def sent_name(shape: Shape) -> str:

@@ -67,7 +67,8 @@ class Decoder:
 
     def value(self, class_id: Any, payload: Any, buffers: Sequence[Buffer] = ()) -> Any:
         """Return the value of an item. The payload is modified and cannot be used again. `buffers`
-        are the buffers of the item's packet, in order.
+        are the buffers of the item's packet, in order. An array takes over a buffer that is
+        writable, so pass a read-only one if anything else uses it.
         """
         if class_id == 0 and type(payload) in LEAVES:
             return payload

@@ -224,7 +224,8 @@ class Encoder:
             return data if type(data) is bytes else bytes(data)
         if size > self.limits.buffer_max:
             raise CodecError(f"{size} bytes at once: buffer_max is {self.limits.buffer_max}")
-        self.buffers.append(data)
+        # Read-only, since a decoder in this process would take over a writable buffer.
+        self.buffers.append(data.toreadonly() if isinstance(data, memoryview) else data)
         return len(self.buffers) - 1
 
     def sorted_by_bytes(self, lowered: list[Any]) -> list[Any]:

@@ -1,7 +1,8 @@
 """The allow-list: the classes that may be sent and received, by wire name.
 
 Rules: a class is allowed because it was registered in this process, or because the type hint of a
-field of an allowed class names it. Received bytes never cause a lookup by module or an import.
+flow, or of a field of an allowed class, names it. Received bytes never cause a lookup by module or
+an import.
 Registering a class again under the same module and name (a notebook cell, a reloaded test) replaces
 it.
 
@@ -17,15 +18,16 @@ A process has one list, `REGISTRY`, as classes belong to the whole process too.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
-from holon_transports.codec._hints import reached_classes, resolved_hints
+from holon_transports.codec._hints import field_hints, reached_classes, resolved_hints
+from holon_transports.codec._scripts import closest, is_script_name, script_name
 from holon_transports.codec._shapes import Shape, can_travel, shape_of
 
-__all__ = ["REGISTRY", "Registry", "register_message", "wire_name"]
+__all__ = ["REGISTRY", "Registry", "hinted_classes", "register_message", "wire_name"]
 
 C = TypeVar("C", bound=type)
 
@@ -53,6 +55,8 @@ class Registry:
         self._by_name: dict[str, type] = {}
         self._aliases: dict[str, type] = {}
         self._places: dict[str, type] = {}  # by module and qualified name, if that is not the name
+        self._hinted: dict[tuple[str, str], type] = {}  # named by flows; by module and name
+        self._only_hinted: set[str] = set()  # wire names of those that nothing else has allowed
         self._shapes: dict[type, Shape] = {}
         self._unexplored: list[type] = []  # classes whose hints have not been followed yet
         self._unresolved: list[type] = []  # classes with a hint that cannot be resolved yet
@@ -83,13 +87,46 @@ class Registry:
             self._by_name.pop(alias, None)  # an earlier version of the class
             self._aliases[alias] = cls
         self._aliases.pop(name, None)
+        self._only_hinted.discard(name)
         self._put(name, cls)
 
-    def _put(self, name: str, cls: type) -> None:
+    def add_hinted(self, cls: type) -> None:
+        """Allow one of `hinted_classes`, without changing it. It is also found under the names that
+        its file has in other processes. A name that another class has stays with that class.
+        """
+        key = cls.__module__, cls.__qualname__
+        if self._hinted.get(key) is cls:
+            return
+        self._hinted[key] = cls
+        self.generation += 1
+        name = self.name_of(cls)
+        if name is None:
+            name = script_name(cls) or _name_for(cls)
+            if self._named(name) is not None:
+                return
+            self._only_hinted.add(name)
+        self._name(name, cls)
+
+    def forget(self, is_outdated: Callable[[type], bool]) -> None:
+        """Remove classes, such as those of a module that will be loaded again."""
+        tables: list[dict[Any, type]] = [self._by_name, self._aliases, self._places, self._hinted]
+        for table in tables:
+            for name in [name for name, cls in table.items() if is_outdated(cls)]:
+                del table[name]
+        self._only_hinted.intersection_update(self._by_name)
+        self._shapes = {cls: shape for cls, shape in self._shapes.items() if not is_outdated(cls)}
+        self._unexplored = [cls for cls in self._unexplored if not is_outdated(cls)]
+        self._unresolved = [cls for cls in self._unresolved if not is_outdated(cls)]
+        self.generation += 1
+
+    def _name(self, name: str, cls: type) -> None:
         self._shapes.pop(self._by_name.get(name, cls), None)
         self._by_name[name] = cls
         for place in (stable_name(cls), *former_names(cls)):
             self._places[place] = cls
+
+    def _put(self, name: str, cls: type) -> None:
+        self._name(name, cls)
         self._unexplored.append(cls)
         self._unexplored += self._unresolved
         self._unresolved.clear()
@@ -98,7 +135,8 @@ class Registry:
     def find(self, name: str) -> type | None:
         """Return the class that has a name, of any of the three kinds, or None."""
         found = self._named(name) or self._places.get(name)
-        return found or next(filter(None, map(self._places.get, other_spellings(name))), None)
+        found = found or next(filter(None, map(self._places.get, other_spellings(name))), None)
+        return found or closest(name, list(self._hinted.values()))
 
     def _named(self, name: str) -> type | None:
         if name not in self._by_name:
@@ -116,6 +154,9 @@ class Registry:
         """
         name = _name_for(cls)
         present = self._named(name)
+        if present is None:
+            name = script_name(cls) or name
+            present = self._by_name.get(name)
         return name if present is not None and _origin(present) == _origin(cls) else None
 
     def shape(self, cls: type) -> Shape:
@@ -124,7 +165,8 @@ class Registry:
         """
         shape = self._shapes.get(cls)
         if shape is None:
-            shape = shape_of(cls, self.name_of(cls) or cls.__qualname__)
+            name = self.name_of(cls) or cls.__qualname__
+            shape = shape_of(cls, name, whole=name in self._only_hinted or is_script_name(name))
             if self._by_name.get(shape.name) is cls:
                 self._shapes[cls] = shape
         return shape
@@ -144,8 +186,25 @@ class Registry:
 
     def _allow(self, cls: type) -> None:
         name = _name_for(cls)
-        if name not in self._by_name and name not in self._aliases and can_travel(cls):
+        if name in self._only_hinted and self._by_name[name] is cls:
+            self._only_hinted.remove(name)
             self._put(name, cls)
+        elif name not in self._by_name and name not in self._aliases and can_travel(cls):
+            self._put(name, cls)
+
+
+def hinted_classes(hints: Iterable[Any]) -> list[type]:
+    """Return the user's classes that can be messages, and that hints name directly or through the
+    fields of such classes.
+    """
+    found: dict[type, None] = {}
+    pending = list(hints)
+    while pending:
+        for cls in reached_classes(pending.pop()):
+            if cls not in found and not cls.__module__.startswith("holon_actors."):
+                found[cls] = None
+                pending += field_hints(cls)
+    return list(filter(can_travel, found))
 
 
 def _checked(aliases: Iterable[Any]) -> tuple[str, ...]:

@@ -1,0 +1,69 @@
+"""Matches the names that one class has in different processes.
+
+A file that is run as a script is the module `__main__`, while a worker loads it under a name that
+depends on its place. So a class is matched by its qualified name and the end of its file's path.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable
+from itertools import takewhile
+from pathlib import PurePath
+
+__all__ = ["closest", "is_script_name", "script_name"]
+
+_MAIN = "__main__"
+_SCRIPT = re.compile(r"__main__(?:\((.*)\))?")
+
+
+def _path_of(cls: type) -> list[str]:
+    """Return the parts of the path of a class's module, as in an import. A notebook has none."""
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None)
+    if not isinstance(file, str) or file.startswith("<"):
+        return []
+    return [part for part in PurePath(file).with_suffix("").parts if part not in ("__init__", "/")]
+
+
+def script_name(cls: type) -> str | None:
+    """Return a name for a class of the main script that includes its directory and file, such as
+    `__main__(shop/orders).Order`. Returns None for a class of another module.
+    """
+    if cls.__module__ != _MAIN:
+        return None
+    return f"{_MAIN}({'/'.join(_path_of(cls)[-2:])}).{cls.__qualname__}"
+
+
+def is_script_name(name: str) -> bool:
+    """Return whether a name is one of `script_name`."""
+    return name.startswith(f"{_MAIN}(")
+
+
+def closest(name: str, classes: Iterable[type]) -> type | None:
+    """Return the class that another process means by a name. Returns None if there is none, or if
+    classes of several files match equally well.
+    """
+    scores = {
+        cls: score
+        for cls in classes
+        if name.endswith(f".{cls.__qualname__}")
+        and (score := _score(name.removesuffix(f".{cls.__qualname__}"), cls)) is not None
+    }
+    most = max(scores.values(), default=0)
+    best = {tuple(_path_of(cls)): cls for cls, score in scores.items() if score == most}
+    return best.popitem()[1] if len(best) == 1 else None
+
+
+def _score(module: str, cls: type) -> int | None:
+    """Return how many parts at the ends of two paths agree, or None if the modules differ."""
+    script = _SCRIPT.fullmatch(module)
+    theirs = module.split(".") if script is None else PurePath(script[1] or "").parts
+    ours = _path_of(cls)
+    pairs = zip(reversed(theirs), reversed(ours), strict=False)
+    common = len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
+    is_script = cls.__module__ == _MAIN
+    if script is None and not is_script:
+        return common if common == len(theirs) else None
+    has_no_file = not theirs or (is_script and not ours)
+    return common if common or has_no_file or (script is not None and is_script) else None

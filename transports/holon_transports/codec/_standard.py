@@ -1,0 +1,152 @@
+"""Adapters for classes of Python's standard library."""
+
+from __future__ import annotations
+
+import array
+import datetime as dt
+import ipaddress
+import pathlib
+import sys
+import zoneinfo
+from collections import ChainMap, Counter, OrderedDict, defaultdict, deque
+from decimal import Decimal
+from fractions import Fraction
+from functools import partial
+from types import MappingProxyType, SimpleNamespace
+from typing import Any
+
+from holon_transports.codec import _zones
+from holon_transports.codec.adapters import adapter
+from holon_transports.errors import CodecError
+
+__all__ = ["ADAPTERS"]
+
+# A `defaultdict` calls its factory, so a peer may choose only among these.
+_FACTORIES: dict[str, type] = {
+    cls.__name__: cls
+    for cls in (
+        *(bool, bytes, complex, dict, float, frozenset, int, list, set, str, tuple),
+        *(Counter, Decimal, Fraction, OrderedDict, deque),
+    )
+}
+_PATHS = (pathlib.PurePosixPath, pathlib.PureWindowsPath, pathlib.PosixPath, pathlib.WindowsPath)
+_ADDRESSES = (
+    *(ipaddress.IPv4Address, ipaddress.IPv4Interface, ipaddress.IPv4Network),
+    *(ipaddress.IPv6Address, ipaddress.IPv6Interface, ipaddress.IPv6Network),
+)
+_ANY_NAME = "surrogatepass"  # the name of a file need not be valid Unicode
+
+
+def _items(value: Any) -> list[Any]:
+    return [dict(value)]
+
+
+def _mapping(cls: Any, items: dict[Any, Any]) -> Any:
+    return cls(items)
+
+
+def _read_defaultdict(value: defaultdict[Any, Any]) -> list[Any]:
+    factory = value.default_factory
+    name = getattr(factory, "__name__", None)
+    if factory is not None and _FACTORIES.get(name or "") is not factory:
+        raise CodecError(
+            f"a defaultdict with the factory {name or factory} cannot be serialized, as functions"
+            " are not sent: convert it with dict()"
+        )
+    return [name, dict(value)]
+
+
+def _defaultdict(factory: str | None, items: dict[Any, Any]) -> Any:
+    return defaultdict(None if factory is None else _FACTORIES[factory], items)
+
+
+def _chain_map(maps: list[Any]) -> Any:
+    return ChainMap(*maps)
+
+
+def _deque(items: list[Any], maxlen: int | None) -> Any:
+    return deque(items, maxlen)
+
+
+def _namespace(attributes: dict[str, Any]) -> Any:
+    return SimpleNamespace(**attributes)
+
+
+def _bounds(value: range | slice) -> list[Any]:
+    return [value.start, value.stop, value.step]
+
+
+def _bounded(cls: Any, start: Any, stop: Any, step: Any) -> Any:
+    return cls(start, stop, step)
+
+
+def _complex(real: float, imag: float) -> Any:
+    return complex(real, imag)
+
+
+def _fraction(numerator: int, denominator: int) -> Any:
+    return Fraction(numerator, denominator)
+
+
+def _read_array(value: array.array[Any]) -> list[Any]:
+    return [value.typecode, value.itemsize, sys.byteorder, value.tobytes()]
+
+
+def _array(typecode: str, itemsize: int, byteorder: str, content: bytes) -> Any:
+    made = array.array(typecode)
+    if made.itemsize != itemsize:
+        raise CodecError(f"an array of {typecode!r} has items of another size on this machine")
+    made.frombytes(content)
+    if byteorder != sys.byteorder:
+        made.byteswap()
+    return made
+
+
+def _read_path(value: pathlib.PurePath) -> list[Any]:
+    return [str(value).encode(errors=_ANY_NAME)]
+
+
+def _path(cls: Any, text: bytes) -> Any:
+    try:
+        return cls(str(text, "utf-8", _ANY_NAME))
+    except NotImplementedError:
+        raise CodecError(
+            f"a {cls.__name__} cannot exist on this system: send a Pure{cls.__name__} or a string"
+        ) from None
+
+
+def _address(cls: Any, text: str) -> Any:
+    return cls(text)
+
+
+def _read_zone(value: dt.tzinfo) -> list[Any]:
+    return [_zones.lower_zone(value)]
+
+
+def _zone(zone: int | str | list[Any]) -> Any:
+    return _zones.lift_zone(zone)
+
+
+ADAPTERS = (
+    adapter(Counter, "collections.Counter", _items, partial(_mapping, Counter)),
+    adapter(OrderedDict, "collections.OrderedDict", _items, partial(_mapping, OrderedDict)),
+    adapter(defaultdict, "collections.defaultdict", _read_defaultdict, _defaultdict),
+    adapter(ChainMap, "collections.ChainMap", lambda value: [value.maps], _chain_map),
+    adapter(deque, "collections.deque", lambda value: [list(value), value.maxlen], _deque),
+    adapter(
+        MappingProxyType, "types.MappingProxyType", _items, partial(_mapping, MappingProxyType)
+    ),
+    adapter(SimpleNamespace, "types.SimpleNamespace", lambda value: [vars(value)], _namespace),
+    adapter(range, "builtins.range", _bounds, partial(_bounded, range)),
+    adapter(slice, "builtins.slice", _bounds, partial(_bounded, slice)),
+    adapter(complex, "builtins.complex", lambda value: [value.real, value.imag], _complex),
+    adapter(Fraction, "fractions.Fraction", lambda value: [*value.as_integer_ratio()], _fraction),
+    adapter(array.array, "array.array", _read_array, _array),
+    adapter(dt.timezone, "datetime.timezone", _read_zone, _zone),
+    adapter(zoneinfo.ZoneInfo, "zoneinfo.ZoneInfo", _read_zone, _zone),
+    *(adapter(cls, f"pathlib.{cls.__name__}", _read_path, partial(_path, cls)) for cls in _PATHS),
+    *(
+        adapter(cls, f"ipaddress.{cls.__name__}", lambda v: [str(v)], partial(_address, cls))
+        for cls in _ADDRESSES
+    ),
+)
