@@ -32,6 +32,8 @@ CONNECT_S = 2.0
 RETRY_S = 0.1
 RETRY_MAX_S = 2.0
 
+_BUSY = "its process runs, but is busy"
+
 
 @dataclass(frozen=True, slots=True)
 class Linked:
@@ -43,10 +45,13 @@ class Linked:
 
 @dataclass(frozen=True, slots=True)
 class NotLinked:
-    """The actor at `url` cannot be reached, and is tried again."""
+    """The actor at `url` cannot be reached, and is tried again. `busy`: its process runs, but has
+    not responded yet. `Linked`, or a `NotLinked` without `busy`, follows within `busy_s`.
+    """
 
     url: str
     reason: str
+    busy: bool = False
 
 
 def checked_urls(urls: str | Sequence[str], *, protected: bool) -> tuple[str, ...]:
@@ -106,8 +111,13 @@ class PeerLink(Actor):
             case Terminated(ref=ref, reason=reason) if ref == self._peer:
                 if reason != NOT_FOUND:
                     self._failures = 0  # it was there
+                else:
+                    self.system._remote.address_checks.doubt(endpoint_text(self._url))
                 gone = "runs there" if reason == NOT_FOUND else f"runs there any more: {reason}"
                 self._retry(f"no {self._name} {gone}")
+            case PipeFailed() if self.system._remote.is_busy(endpoint_text(self._url)):
+                self.parent.tell(NotLinked(self._url, _BUSY, busy=True), self.ref)
+                self.schedule(RETRY_S, _Connect())
             case PipeFailed(error=error):
                 self._retry(error.reason if isinstance(error, NodeUnreachable) else str(error))
             case _Connect():

@@ -83,6 +83,7 @@ class Cluster:
             system.clock(),
             self._heard_at,
             version=holon_actors.__version__,
+            is_busy=system._remote.is_busy,
         )
         self._agent = system._spawn_own(Agent, self._take, name="cluster")
 
@@ -309,6 +310,8 @@ class Cluster:
 
     def _send(self, address: str, message: Message) -> None:
         assert self._core is not None
+        if self._system._remote.is_busy(address):
+            return  # it would be out of date when read, and the protocol repeats what is lost
         name = self._core.name_of(address) or self._names.get(address, "")
         ref = self._refs.get((address, name))
         if ref is None:
@@ -319,7 +322,10 @@ class Cluster:
         ref.tell(ClusterMessage(pack(message), pack_versions(message)), self._agent)
 
     def _heard_at(self, address: str) -> float:
-        """Return when the link with `address` last received a packet of any kind."""
+        """Return when the member at `address`, which has not answered a probe, last showed that it
+        runs. Its link may have reached another node.
+        """
+        self._system._remote.address_checks.doubt(address)
         return self._system._remote.heard_at(address)
 
     def _close_link(self, address: str) -> None:

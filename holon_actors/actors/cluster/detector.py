@@ -22,7 +22,8 @@ __all__ = ["Detector"]
 class Detector:
     """Probes the members of a view and accuses members that do not answer.
 
-    `heard_at` returns when the link with an address last received anything.
+    `heard_at` returns when the link with an address last received anything, which includes the
+    signs of life of a busy member. `is_busy` returns whether a member is known to be busy.
     """
 
     def __init__(
@@ -33,7 +34,9 @@ class Detector:
         send: Callable[[str, Message], None],
         heard_at: Callable[[str], float],
         now: float,
+        is_busy: Callable[[str], bool],
     ) -> None:
+        self._is_busy = is_busy
         self._view = view
         self._settings = settings
         self._rng = rng
@@ -122,7 +125,9 @@ class Detector:
         able = [
             record.address
             for record in view.table.present().values()
-            if record.state == "alive" and record.address not in (view.address, probe.target)
+            if record.state == "alive"
+            and record.address not in (view.address, probe.target)
+            and not self._is_busy(record.address)
         ]
         chosen = self._rng.sample(able, min(self._settings.helpers, len(able)))
         probe.helpers = tuple(chosen)
@@ -131,7 +136,7 @@ class Detector:
 
     def _failed(self, probe: PendingProbe, now: float) -> None:
         if self._heard_at(probe.target) >= probe.since:
-            return  # the member lives: the pings are stuck behind other messages
+            return  # the member lives: it is busy, or the pings are stuck behind other messages
         # Helpers that sent no nack either suggest that this node receives nothing.
         helpers = probe.helpers or ()
         self.health.blame(len(helpers) - probe.nacks if helpers else 1)

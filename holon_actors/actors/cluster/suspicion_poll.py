@@ -35,8 +35,13 @@ class SuspicionPoll:
     """Polls the accusers of suspects, and answers the polls of other nodes."""
 
     def __init__(
-        self, view: View, settings: SwimSettings, send: Callable[[str, Message], None]
+        self,
+        view: View,
+        settings: SwimSettings,
+        send: Callable[[str, Message], None],
+        is_busy: Callable[[str], bool] = lambda _: False,
     ) -> None:
+        self._is_busy = is_busy
         self._view = view
         self._settings = settings
         self._send = send
@@ -108,7 +113,7 @@ class SuspicionPoll:
 
     def _may_confirm(self, target: str, now: float) -> bool:
         record = self._view.table[target].record
-        accuses = self._view.vote_against(record) is not None
+        accuses = self._view.vote_against(record) is not None and not self._is_busy(target)
         return accuses and now >= self._pledges.get(target, 0.0)
 
     def _pledge(self, asker: str, target: str, now: float) -> None:

@@ -8,6 +8,7 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
   suspect itself, and the suspect has had time to refute. In a minority it stays suspect for ever.
 - A node that notices a pause of its own (its tick is late) drops its probes, asks for changed
   records first, and accuses no member in the meantime.
+- A member that is busy, as the link to it shows, is not accused.
 - Members that are suspect or down are still contacted now and then, so that partitions heal.
 - A node that learns that it was declared down announces `SelfDown` and returns as a new
   incarnation.
@@ -45,6 +46,7 @@ class Swim:
     """The membership protocol of a node. The caller calls `tick` at `next_wake` or soon after.
 
     `heard_at` returns the time of the last sign of life from an address outside of `receive`.
+    `is_busy` returns whether the node at an address runs, but reads no messages for now.
     """
 
     def __init__(
@@ -58,14 +60,15 @@ class Swim:
         heard_at: Callable[[str], float] = lambda _: -NEVER,
         *,
         version: str | None = None,
+        is_busy: Callable[[str], bool] = lambda _: False,
     ) -> None:
         self._settings = settings
         self._rng = rng
         self._send: list[tuple[str, Message]] = []
         self._welcomed: list[int] = []
         self._view = View(MemberRecord(address, name, incarnation, version=version), settings, now)
-        self._detector = Detector(self._view, settings, rng, self._post, heard_at, now)
-        self._suspicion_poll = SuspicionPoll(self._view, settings, self._post)
+        self._detector = Detector(self._view, settings, rng, self._post, heard_at, now, is_busy)
+        self._suspicion_poll = SuspicionPoll(self._view, settings, self._post, is_busy)
         self._joins: dict[int, tuple[str, float]] = {}  # seed and time of the next attempt
         self._join_number = 0
         self._leave_acks: dict[str, None] = {}  # members that have acknowledged that this node left

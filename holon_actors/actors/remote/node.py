@@ -19,6 +19,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import LinkBusy, LinkDown, LinkResponsive, LinkUp
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.remote.address_checks import AddressChecks
 from holon_actors.actors.remote.address_resolver import AddressResolver
 from holon_actors.actors.remote.conversation import Conversation
 from holon_actors.actors.remote.endpoints import (
@@ -44,6 +45,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Node"]
+
+_OVERDUE_MAX = 4_096
 
 
 class Node:
@@ -72,6 +75,9 @@ class Node:
         self.busy_peers: dict[
             Conversation, float
         ] = {}  # as reported; with the start of the silence
+        # Endpoints of nodes that were busy for too long. They get no more time until they respond.
+        self._overdue: dict[str, None] = {}
+        self.address_checks = AddressChecks(self)
 
     # --- other systems ---
 
@@ -106,14 +112,27 @@ class Node:
         return None if link is None else link.current
 
     def heard_at(self, endpoint: str) -> float:
-        """Return when the last packet of the node at an endpoint arrived, by this system's clock,
-        or minus infinity if there is no link.
+        """Return when the node at an endpoint last showed that it runs, by a packet or by its
+        connection, on this system's clock. Minus infinity if there is no link.
         """
         conversation = self.known(endpoint)
-        if conversation is None or conversation.session.phase is not Phase.UP:
+        if conversation is None:
             return -math.inf
-        now = self._clock()
-        return now - conversation.session.silent_s(now)
+        now, session = self._clock(), conversation.session
+        silent_s = session.silent_s(now) if session.phase is Phase.UP else math.inf
+        return now - min(silent_s, self._quiet_s(conversation))
+
+    def _quiet_s(self, conversation: Conversation) -> float:
+        link = conversation.link
+        channel = link.heard_by if conversation.was_up else conversation.channel
+        if channel is None or not self.settings.busy_s or link.endpoint in self._overdue:
+            return math.inf
+        return channel.quiet_s()
+
+    def peer_at(self, endpoint: str) -> Greeting | None:
+        """Return the greeting of the node that the link to an endpoint has reached, or None."""
+        link = self._links.get(endpoint)
+        return None if link is None else link.peer
 
     def is_busy(self, endpoint: str) -> bool:
         """Return whether the node at an endpoint is silent while its connection is intact."""
@@ -166,7 +185,16 @@ class Node:
         """
         rng, now = self.system.rng, self._clock()
         nonce = rng.getrandbits(64) or 1
-        greeting = Greeting(
+        session = Session(nonce, self.greeting(link, expected), self.settings, rng.random, now)
+        conversation = Conversation(self, link, session)
+        self._by_nonce[nonce] = conversation
+        self._inbound[nonce] = Inbound(conversation)
+        self.wake_by(session.wake_at)
+        return conversation
+
+    def greeting(self, link: Link, expected: str) -> Greeting:
+        """Return the greeting of this node for a link."""
+        return Greeting(
             name=self.system.name,
             endpoint=self.addresses.endpoint,
             incarnation=self.incarnation,
@@ -175,12 +203,6 @@ class Node:
             dialled_endpoint=link.endpoint,
             capabilities=CAPABILITIES,
         )
-        session = Session(nonce, greeting, self.settings, rng.random, now)
-        conversation = Conversation(self, link, session)
-        self._by_nonce[nonce] = conversation
-        self._inbound[nonce] = Inbound(conversation)
-        self.wake_by(session.wake_at)
-        return conversation
 
     def _dial(self, link: Link, name: str, address: Address) -> None:
         """Start dialling for the link's conversation, unless its session is up or dialling
@@ -219,6 +241,9 @@ class Node:
         peer = conversation.session.peer
         assert peer is not None
         self._links.add_endpoint(link, peer.endpoint)
+        self._overdue.pop(link.endpoint, None)
+        self._overdue.pop(peer.endpoint, None)
+        self.address_checks.add(conversation, now)
         up = LinkUp(f"{peer.name}@{link.endpoint}", peer.incarnation)
         self.log.up(up)
         self.system.events.publish(up)
@@ -233,7 +258,12 @@ class Node:
         del self._by_nonce[session.own_nonce]
         del self._inbound[session.own_nonce]
         self.busy_peers.pop(conversation, None)
+        self.address_checks.forget(conversation)
         link = conversation.link
+        if session.overdue and link.current is conversation:
+            if len(self._overdue) >= _OVERDUE_MAX:
+                del self._overdue[next(iter(self._overdue))]
+            self._overdue[link.endpoint] = None
         if link.candidate is conversation:
             link.candidate = None
         if link.current is conversation:
@@ -250,7 +280,7 @@ class Node:
         if self.log.down(down):
             self.system.events.publish(down)
 
-    def _report_busy(self, conversation: Conversation) -> None:
+    def report_busy(self, conversation: Conversation) -> None:
         """Report that a peer has become busy or responsive, if it has."""
         session, now = conversation.session, self._clock()
         if session.busy == (conversation in self.busy_peers):
@@ -317,7 +347,7 @@ class Node:
                 conversation.take_steps()
             self.wake_by(session.wake_at)
             if session.busy or self.busy_peers:
-                self._report_busy(conversation)
+                self.report_busy(conversation)
         if self._flushed is not None and not self._flushed.done() and self._idle:
             self._flushed.set_result(None)
 
@@ -336,12 +366,13 @@ class Node:
         for conversation in self.conversations():
             session = conversation.session
             if session.wake_at <= now + 1e-6:
-                session.tick(now, partial(_quiet_s, conversation))
+                session.tick(now, partial(self._quiet_s, conversation))
                 self.pump(conversation)
         if now >= self._sweep_at:
             self._sweep_at = now + self.settings.heartbeat_s
             for conversation in self._by_nonce.values():
                 conversation.sweep()
+            self.address_checks.tick(now)
         self.wake_by(min((c.session.wake_at for c in self._by_nonce.values()), default=math.inf))
 
     # --- the end ---
@@ -387,8 +418,3 @@ def _peer_of(conversation: Conversation) -> tuple[str, int]:
     name = peer.name if peer is not None else link.expected
     node = f"{name}@{link.endpoint}" if name else link.endpoint
     return node, 0 if peer is None else peer.incarnation
-
-
-def _quiet_s(conversation: Conversation) -> float:
-    channel = conversation.link.heard_by if conversation.was_up else conversation.channel
-    return math.inf if channel is None else channel.quiet_s()

@@ -53,6 +53,8 @@ class PacketReceiver:
         if conversation is None:
             if packet.kind not in (packets.GONE, packets.REFUSE):
                 channel.send((packets.note(packets.GONE, packet.source, packet.to),))
+            if packet.kind == packets.WELCOME:
+                self._node.address_checks.answered(packet)
             return
         if packet.kind == packets.DATAGRAM:
             self._datagrams(conversation, packet)
@@ -148,6 +150,8 @@ class PacketReceiver:
                     conversation.consider_channel(channel, now)
                 if before is not Phase.UP:
                     self._node.session_up(conversation, channel, now)
+                if self._node.busy_peers:
+                    self._node.report_busy(conversation)
             for delivered in ready:
                 if inbound is None or conversation.over:
                     break

@@ -94,6 +94,7 @@ class Session:
         "_silent_since",
         "busy",
         "orderly",
+        "overdue",
         "own_nonce",
         "peer",
         "peer_nonce",
@@ -119,6 +120,7 @@ class Session:
         self.reason = ""  # why the session is over
         self.orderly = False  # the session was ended by BYE
         self.busy = False  # the peer is silent, but its process runs
+        self.overdue = False  # the session was ended because the peer was busy for too long
         self.wake_at = now + settings.opening_s  # when `tick` must be called, at the latest
         self._own_greeting = greeting
         self._hellos: dict[int, Greeting] = {}  # greetings by nonce, oldest first
@@ -380,6 +382,7 @@ class Session:
         if quiet_s >= (self._silence_s if self.busy else settings.alive_s):
             self._end(reason)
         elif self.silent_s(now) >= settings.busy_s:
+            self.overdue = True
             self._end(f"{reason}: busy for longer than busy_s" if self.busy else reason)
         else:
             if not self.busy:

@@ -22,7 +22,7 @@ from holon_actors.actors.errors import (
     NodeUnreachable,
 )
 from holon_actors.actors.kernel.address import Address, check_name
-from holon_actors.actors.kernel.events import LinkDown
+from holon_actors.actors.kernel.events import LinkBusy, LinkDown
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.distributed.consensus.client.stopped_members import StoppedMembers
@@ -105,13 +105,23 @@ class RequestSender:
         self.group_id = group_id
         self._up: set[str] = set()  # members whose node has answered since its link was last lost
         self._asking: dict[asyncio.Timeout, str] = {}
+        self._waiting: dict[asyncio.Timeout, ActorRef[Any]] = {}  # all attempts that can time out
         self.stopped = StoppedMembers(self._local)
-        self._subscription = system.events.subscribe(LinkDown, self._down)
+        self._subscription = system.events.subscribe((LinkBusy, LinkDown), self._on_link)
         self.targets = targets
 
     def close(self) -> None:
         """Stop listening for lost links."""
         self._subscription.cancel()
+
+    def _on_link(self, event: LinkBusy | LinkDown) -> None:
+        if isinstance(event, LinkDown):
+            self._down(event)
+            return
+        # The others elect a new leader meanwhile, so a busy member is not waited for.
+        for scope, ref in self._waiting.items():
+            if self._system.is_busy(ref) and not scope.expired():
+                scope.reschedule(self._system.loop.time())
 
     def _down(self, event: LinkDown) -> None:
         endpoint = event.node.partition("@")[2]
@@ -149,6 +159,7 @@ class RequestSender:
         name = self.targets.pick()
         result = await self._attempt(name, request, attempt_s)
         if isinstance(result, NoAnswer):
+            self._doubt_link(name)
             return result, self.targets.missed(name)
         self.stopped.forget(name)
         self.targets.learn(result.leader, result.members)
@@ -156,8 +167,15 @@ class RequestSender:
             self.targets.answered()
             self.stopped.clear()
         elif result.leader in ("", name):
+            self._doubt_link(name)
             self.targets.missed(name)
         return result, False
+
+    def _doubt_link(self, name: str) -> None:
+        """The link to a member that could not help may have reached another node."""
+        node, url = self._system._node, self.targets.addresses.get(name)
+        if node is not None and url is not None:
+            node.address_checks.doubt(endpoint_text(url))
 
     def tell(self, request: Any) -> None:
         """Send a message that needs no answer and may be lost."""
@@ -166,8 +184,11 @@ class RequestSender:
     async def _attempt(
         self, name: str, request: Callable[[], Any], attempt_s: float | None
     ) -> Answers | NoAnswer:
+        ref = self._ref(name)  # first: while this waits, another answer may remove the member
         if attempt_s is None and name in self._local:  # it learns of a new leader by itself
-            return await self._asked(name, request, self._attempt_s)
+            return await self._asked(name, ref, request, self._attempt_s)
+        if self._system.is_busy(ref):
+            return NoAnswer(f"{name} is busy", maybe=False)
         sent = False
 
         def sending() -> Any:
@@ -181,9 +202,11 @@ class RequestSender:
             ) as scope:
                 if attempt_s is None:
                     self._asking[scope] = name
+                self._waiting[scope] = ref
                 try:
-                    return await self._asked(name, sending)
+                    return await self._asked(name, ref, sending)
                 finally:
+                    del self._waiting[scope]
                     self._asking.pop(scope, None)
         except TimeoutError:
             return NoAnswer(f"{name} did not respond", maybe=sent)
@@ -196,9 +219,8 @@ class RequestSender:
         return self._system.ref(address)
 
     async def _asked(
-        self, name: str, request: Callable[[], Any], limit_s: float = math.inf
+        self, name: str, ref: ActorRef[Any], request: Callable[[], Any], limit_s: float = math.inf
     ) -> Answers | NoAnswer:
-        ref = self._ref(name)  # first: while this waits, another answer may remove the member
         try:
             if name not in self._local:
                 await self._reach(name)

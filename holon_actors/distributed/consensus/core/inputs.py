@@ -137,7 +137,7 @@ class SnapshotRejected:
 
 @value
 class Unreachable:
-    """The link to a member is broken: messages in flight may be lost."""
+    """The link to a member is broken, or the member is busy: messages in flight may be lost."""
 
     member: str
 

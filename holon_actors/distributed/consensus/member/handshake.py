@@ -86,6 +86,11 @@ class Handshake:
         self._accepted[name] = by  # an equal reference: `is` will find it the next time
         return True
 
+    def endpoint_of(self, name: str) -> str | None:
+        """Return the endpoint of the node from which member `name` last sent a handshake."""
+        sender = self._senders.get(name)
+        return None if sender is None else sender.address.endpoint
+
     def protocol(self, name: str) -> int:
         """Return the newest protocol that this member and member `name` speak."""
         return self._protocols.get(name, _OLDEST)

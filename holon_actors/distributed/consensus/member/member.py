@@ -16,7 +16,7 @@ from enum import Enum
 from typing import Any
 from zlib import crc32
 
-from holon_actors.actors import Actor, ActorRef, LinkDown, PipeFailed
+from holon_actors.actors import Actor, ActorRef, LinkBusy, LinkDown, PipeFailed
 from holon_actors.actors.errors import AlreadyReplied, NotInHandler
 from holon_actors.distributed.consensus.apply.outcomes import Outcome, Refusal
 from holon_actors.distributed.consensus.core import effects as fx
@@ -94,6 +94,7 @@ class RaftMember(Actor):
             NotTaken: self._on_not_taken,
             Restored: self._on_restored,
             SnapshotChunk: self._on_fetched,
+            LinkBusy: self._on_link_down,
             LinkDown: self._on_link_down,
             PipeFailed: self._on_failed,
             inputs.ChunkStored: self._on_event,
@@ -130,7 +131,7 @@ class RaftMember(Actor):
         self._handlers |= dict.fromkeys(self._request_handler.kinds, self._on_request)
         self._disk_watch = DiskWatch(member_state, self._calls, self._reads, self.log)
         self._commit_idle = CommitIdleTimer(system.loop, lambda: self.ref.tell(_Mark.COMMIT_IDLE))
-        self._subscription = system.events.subscribe(LinkDown, self.ref)
+        self._subscription = system.events.subscribe((LinkBusy, LinkDown), self.ref)
         tick_s = member_state.settings.tick_s
         # The members on one node tick together, so that their messages travel together. Different
         # nodes tick at different moments, or they would all start an election at the same one.
@@ -382,7 +383,7 @@ class RaftMember(Actor):
         if requests.objection_to(request) is None:
             self._reads.withdraw(request.number)
 
-    def _on_link_down(self, down: LinkDown, sender: ActorRef[Any] | None) -> None:
+    def _on_link_down(self, down: LinkBusy | LinkDown, sender: ActorRef[Any] | None) -> None:
         member = self._peer_transport.member_at(down.node)
         if member is not None:
             self._step(inputs.Unreachable(member))

@@ -73,6 +73,7 @@ class PeerTransport:
         "_rejoin_check",
         "_routes",
         "_system",
+        "_ticks",
     )
 
     def __init__(
@@ -86,6 +87,7 @@ class PeerTransport:
         self._member_state = member_state
         self._system = system
         self._me = me
+        self._ticks = 0
         self._blobs = blobs
         self._routes: dict[str, DatagramRoute] = {}
         self._peers = Peers(system, member_state.group, member_state.node)
@@ -123,14 +125,29 @@ class PeerTransport:
     def tick(self) -> None:
         """Count a tick."""
         self._handshake.tick()
+        self._ticks += 1
+        if self._ticks % self._member_state.settings.core.election_ticks == 0:
+            self._check_links()
+
+    def _check_links(self) -> None:
+        """Doubt each link that has reached another node than the one its member has sent from."""
+        node = self._system._node
+        if node is None:
+            return
+        for name in self._member_state.configuration.members:
+            ref = self._peers.ref(name)
+            endpoint = None if ref is None else ref.address.endpoint
+            reached = None if endpoint is None else node.peer_at(endpoint)
+            if endpoint and reached and reached.endpoint != self._handshake.endpoint_of(name):
+                node.address_checks.doubt(endpoint)
 
     def send(self, messages: tuple[Message, ...]) -> None:
-        """Send messages to the members whose address is known."""
+        """Send messages to the members whose address is known, and which are not busy."""
         group_id, members = self._identity.group_id, self._member_state.configuration.members
         urgent = False
         for message in messages:
             ref = self._peers.ref(message.to)
-            if ref is None:
+            if ref is None or self._system.is_busy(ref):
                 continue
             try:
                 protocol = self._handshake.protocol(message.to)

@@ -1,0 +1,137 @@
+"""Ends links that have reached the wrong node.
+
+A host name can lead to another node for a while, as when pods swap their IP addresses. A connection
+made then stays with that node, even after the name is corrected. Such a link cannot be told from
+one that was dialled by a valid second name: in both, the peer advertises another endpoint than the
+one dialled. So a doubtful link is checked by a HELLO over a new connection, whose handshake is not
+completed. The link is ended only if another node answers, and the next message dials anew.
+
+A link is doubtful if it leads to this node, or to a node that another link is for, or if its user
+has not found there what it expects.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from holon_transports import Channel, TransportError
+
+from holon_actors.actors.remote import packets
+from holon_actors.actors.remote.errors import PacketError
+from holon_actors.actors.remote.packets import Greeting, Packet
+
+if TYPE_CHECKING:
+    from holon_actors.actors.remote.conversation import Conversation
+    from holon_actors.actors.remote.node import Node
+
+__all__ = ["AddressChecks"]
+
+# Heartbeats between the checks of a link: doubled after each check, up to the maximum.
+_FIRST_BEATS = 2
+_BEATS_MAX = 32
+
+
+@dataclass(slots=True)
+class _Check:
+    """The checks of one conversation. While `channel` is set, an answer to `nonce` is awaited."""
+
+    checked_at: float
+    beats: int = _FIRST_BEATS
+    doubted: bool = False  # by the link's user, since the last check
+    for_user: bool = False  # the present check follows such a doubt
+    nonce: int = 0
+    channel: Channel | None = None
+
+    def end(self) -> None:
+        if self.channel is not None:
+            self.channel.close()
+        self.channel, self.nonce = None, 0
+
+
+class AddressChecks:
+    """The checks of one node's links."""
+
+    __slots__ = ("_checks", "_node")
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._checks: dict[Conversation, _Check] = {}
+
+    def doubt(self, endpoint: str) -> None:
+        """Have the link to an endpoint checked soon, as the expected actor was not found there."""
+        conversation = self._node.known(endpoint)
+        check = None if conversation is None else self._checks.get(conversation)
+        if check is not None:
+            check.doubted, check.beats = True, _FIRST_BEATS
+
+    def forget(self, conversation: Conversation) -> None:
+        """End the checks of a conversation that is over."""
+        check = self._checks.pop(conversation, None)
+        if check is not None:
+            check.end()
+
+    def add(self, conversation: Conversation, now: float) -> None:
+        """Take in a conversation whose session has come up."""
+        link, peer = conversation.link, conversation.session.peer
+        if peer is not None and link.dialled is not None and peer.endpoint != link.endpoint:
+            self._checks[conversation] = _Check(now)
+
+    def tick(self, now: float) -> None:
+        """Begin the checks that are due."""
+        node = self._node
+        beat_s = node.settings.heartbeat_s
+        due = [(c, k) for c, k in self._checks.items() if now >= k.checked_at + k.beats * beat_s]
+        if not due:
+            return
+        wanted = Counter(e for each in node.conversations() for e in _dialled_endpoints(each))
+        wanted[node.addresses.endpoint] += 1
+        for conversation, check in due:
+            check.end()
+            check.checked_at, check.beats = now, min(2 * check.beats, _BEATS_MAX)
+            peer = conversation.session.peer
+            if peer is not None and (check.doubted or wanted[peer.endpoint] > 1):
+                self._begin(conversation, check)
+
+    def _begin(self, conversation: Conversation, check: _Check) -> None:
+        node, link = self._node, conversation.link
+        try:
+            check.channel = node._transports.dial(link.endpoint, link.expected)
+        except TransportError:
+            return  # the key of the peer has been removed, which ends the link as well
+        check.for_user, check.doubted = check.doubted, False
+        check.nonce = node.system.rng.getrandbits(64) or 1
+        greeting = node.greeting(link, link.expected)
+        check.channel.send((packets.head(packets.HELLO, 0, check.nonce) + greeting.pack(),))
+
+    def answered(self, packet: Packet) -> None:
+        """Process a WELCOME that belongs to no session, and may be the answer to a check."""
+        for conversation, check in list(self._checks.items()):
+            if check.channel is not None and check.nonce == packet.to:
+                check.end()
+                self._compare(conversation, check, packet)
+
+    def _compare(self, conversation: Conversation, check: _Check, packet: Packet) -> None:
+        try:
+            found = Greeting.parse(packet.body)
+        except PacketError:
+            return
+        session, peer = conversation.session, conversation.session.peer
+        if peer is None or (found.endpoint, found.incarnation) == (peer.endpoint, peer.incarnation):
+            return
+        node, endpoint = self._node, conversation.link.endpoint
+        # A load balancer leads to another node each time. Among nodes that have links of their own,
+        # one is as good as another.
+        is_balanced = found.endpoint != endpoint and node.peer_at(found.endpoint) is not None
+        if check.for_user or not is_balanced:
+            session.abort(f"{endpoint} now leads to another node than {peer.endpoint}")
+            node.pump(conversation)
+
+
+def _dialled_endpoints(conversation: Conversation) -> set[str]:
+    """Return the endpoint that a conversation has dialled, and the one that it has reached."""
+    link, peer = conversation.link, conversation.session.peer
+    if link.dialled is None:
+        return set()
+    return {link.endpoint} if peer is None else {link.endpoint, peer.endpoint}
