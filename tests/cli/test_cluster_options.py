@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from holon_transports import EndpointRefused
 from holon_transports.endpoints import check_protected, parse_endpoint
 
 from holon_actors.cli.options.cluster import addresses_of, naming_key_options
-from holon_actors.cli.servers.local_cluster import Member
+from holon_actors.cli.servers.local_cluster import LocalCluster, Member, _Launch
 
 
 def test_addresses_are_separated_by_commas() -> None:
@@ -46,3 +47,18 @@ def test_a_process_is_recognised_by_its_log_after_the_clock_was_set(tmp_path: Pa
     finally:
         os.dup2(before, 2)
         os.close(before)
+
+
+def test_a_cluster_of_the_last_release_is_found_and_can_be_restarted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    member = {"name": "coordinator", "pid": os.getpid(), "began_at": psutil.Process().create_time()}
+    directory = LocalCluster("old").folder
+    directory.mkdir(parents=True)
+    state = {"address": "tcp://127.0.0.1:1", "members": [member]}
+    (directory / "cluster.json").write_text(json.dumps(state))
+    assert [each.lives for each in LocalCluster.find("old").members] == [True]
+    command = "py -m holon_actors.cli worker f.py --join A --name worker-1 --concurrency 3 --json"
+    launch = _Launch.of_command(command.split(), "/flows", 2)
+    assert launch == _Launch("py", "/flows", ["f.py", "--concurrency", "3"], 2)

@@ -35,6 +35,8 @@ spec: # no `replicas` here: the autoscaler sets it
                 tcp://holon-coordinator-1.holon-coordinator:7400?peer=coordinator,
                 tcp://holon-coordinator-2.holon-coordinator:7400?peer=coordinator
             - { name: HOLON_CONCURRENCY, value: "2" } # match the CPUs in `resources`
+            # For CPU-bound flows, which would share one core as threads:
+            # - { name: HOLON_ISOLATION, value: process }
             - { name: HOLON_SECURITY, value: /keys/own/worker.key_secret }
             - { name: HOLON_AUTHORIZED, value: /keys/known }
             - { name: HOLON_HEALTH, value: "0.0.0.0:8080" }

@@ -88,6 +88,12 @@ class _Launch:
     arguments: list[str]  # of `holon worker`, without --join and --name
     workers: int
 
+    @classmethod
+    def of_command(cls, command: list[str], directory: str, workers: int) -> _Launch:
+        """Read the command line that version 0.1 has given a worker."""
+        target, *rest = command[command.index("worker") + 1 :]
+        return cls(command[0], directory, [target, *rest[rest.index("--name") + 2 : -1]], workers)
+
 
 class LocalCluster:
     """A coordinator and its workers on this machine."""
@@ -270,9 +276,7 @@ class LocalCluster:
         """Return how version 0.1 has started the workers, from the command line of one."""
         for member in self.members[1:]:
             if (process := member._process()) is not None:
-                python, *words = process.cmdline()
-                target, _, _, _, _, *options, _ = words[words.index("worker") + 1 :]
-                return _Launch(python, process.cwd(), [target, *options], len(self.members) - 1)
+                return _Launch.of_command(process.cmdline(), process.cwd(), len(self.members) - 1)
         text = f"cluster {self.name!r} was started by an earlier version, and has no workers left"
         raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
 

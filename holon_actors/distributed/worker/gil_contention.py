@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 __all__ = ["GilContention", "Sample"]
 
-_WINDOW_S = 2.0  # shorter: a burst of work is reported
+_WINDOW_S = 1.5  # shorter: a burst of work is reported
 _SAMPLES_MIN = 5
 _GIL_TAKEN_MIN = 0.75  # of the samples
 _AT_ONCE_MIN = 1.5  # CPU-bound tasks, on average

@@ -21,7 +21,7 @@ from holon_actors.util.cgroups import available_cores
 __all__ = ["GilWatch"]
 
 _SAMPLE_S = 0.1
-_IDLE_S = 1.0  # between two checks while fewer than two threads are busy
+_IDLE_S = 0.5  # between two checks while fewer than two threads are busy
 
 _log = logging.getLogger("holon_actors")
 
