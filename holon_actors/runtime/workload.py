@@ -11,6 +11,7 @@ import asyncio
 import random
 from collections import deque
 from collections.abc import Callable
+from contextvars import Context
 from typing import Any
 
 from holon_actors.flows.resource_set import ResourceSet
@@ -106,6 +107,7 @@ class Workload:
         self.counters.succeeded += 1
         execution.lease = execution.stop = None
         self._remove(execution)
+        _release_context(execution)
         execution._succeed(result)
 
     def failed(self, execution: Execution[Any], error: BaseException) -> None:
@@ -125,6 +127,7 @@ class Workload:
         if execution.may_retry and self._retry(execution, error):
             return
         execution.lease = execution.stop = None
+        _release_context(execution)
         if isinstance(error, asyncio.CancelledError):
             # The flow raised CancelledError by itself.
             self.counters.cancelled += 1
@@ -186,6 +189,7 @@ class Workload:
         if lease is not None and lease.state == "abandoned":
             lease.state = "running"  # the remaining jobs can run, or the lease is about to end
         execution.lease = execution.stop = None
+        _release_context(execution)
 
     # --- cancellation and timeout ---
 
@@ -335,3 +339,10 @@ class Workload:
         self.planner.finish_single(lease, now)
         if self._returning or len(self.planner.queue):
             self._slot_is_free()
+
+
+def _release_context(execution: Execution[Any]) -> None:
+    """Drop the context after the last attempt. It refers to the execution, so a large input or
+    result would stay in memory until the garbage collector runs.
+    """
+    execution.context = Context()

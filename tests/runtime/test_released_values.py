@@ -1,0 +1,40 @@
+"""The input and the result of an execution are freed without the garbage collector."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+from typing import Any
+
+import pytest
+
+from holon_actors import Engine, flow
+from tests.support.waiting import until
+
+
+class Value:
+    pass
+
+
+@flow
+def plain(value: Any) -> Any:
+    return value
+
+
+@flow
+async def waiting(value: Any) -> Any:
+    await asyncio.sleep(0)
+    return value
+
+
+@pytest.mark.parametrize("echo", [plain, waiting], ids=["sync", "async"])
+async def test_a_finished_execution_keeps_no_value_alive(echo: Any) -> None:
+    async with Engine() as engine:
+        gc.disable()
+        try:
+            value = weakref.ref(await engine.execute(echo, Value()))
+            await engine.execute(echo, Value())
+            await until(lambda: value() is None)
+        finally:
+            gc.enable()
