@@ -100,7 +100,7 @@ class _Tee:
         token = current_output.set(None)  # the stream may log the text, or wrap an earlier tee
         try:
             written = self._stream.write(text)
-            if text and isinstance(text, str) and not _is_log_handler(sys._getframe()):
+            if text and not _is_log_handler(sys._getframe()):
                 output.write(self._name, get_ident(), text)
         finally:
             current_output.reset(token)
