@@ -3,9 +3,9 @@
 import re
 
 from holon_transports.codec import Limits
-from holon_transports.zeromq import ZmqSettings
 
 from holon_actors import LinkSettings
+from holon_actors.actors.remote.zmq_settings import zmq_settings
 from tests.examples.pages import REPOSITORY
 
 SECTION = (
@@ -18,7 +18,7 @@ UNITS = {"MiB": 1 << 20}
 
 
 def test_every_limit_is_that_of_the_code():
-    known = vars(Limits()) | vars(ZmqSettings()) | vars(LinkSettings())
+    known = vars(Limits()) | vars(zmq_settings(LinkSettings())) | vars(LinkSettings())
     shown = re.findall(r"`(\w+)` = (\d+(?:,\d+)*)(?: (MiB))?", SECTION)
     assert len(shown) > 10
     for name, number, unit in shown:

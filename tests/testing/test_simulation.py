@@ -750,3 +750,23 @@ def test_a_node_that_a_fault_plan_starts_again_at_the_end_has_its_disk() -> None
 
     Simulation(1, faults=FaultPlan(crash_every_s=1.0)).run(scenario)
     assert begun == [[], []]
+
+
+def test_a_busy_node_runs_nothing_until_its_time_is_over_or_another_fault_replaces_it() -> None:
+    async def scenario(sim: Simulation) -> None:
+        ran: list[float] = []
+        sim.node(
+            "a", start=lambda system: system.loop.call_later(1, lambda: ran.append(sim.time()))
+        )
+        sim.busy("a", 5)
+        assert sim.nodes == {"a": "busy"}
+        await asyncio.sleep(6)
+        assert (ran, sim.nodes) == ([5], {"a": "up"})
+        sim.busy("a", 1)
+        sim.pause("a")
+        await asyncio.sleep(2)
+        assert sim.nodes == {"a": "paused"}
+        with pytest.raises(ConfigError, match="seconds=-1"):
+            sim.busy("a", -1)
+
+    Simulation().run(scenario)

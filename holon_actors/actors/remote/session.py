@@ -215,8 +215,9 @@ class Session:
 
     def _become_responsive(self, now: float) -> None:
         self.busy = False
-        if self.send_window.due is not None:
-            self.send_window.due = now + self._ping_s  # the peer is reading what was sent
+        window = self.send_window
+        if window.due is not None:  # the peer is only now reading what was sent
+            window.due = max(window.due, now + self._ping_s)
         self.wake_at = min(self.wake_at, now)  # for a ping
 
     def _accept(self, packet: Packet, now: float) -> bool:
@@ -383,7 +384,9 @@ class Session:
             self._end(reason)
         elif self.silent_s(now) >= settings.busy_s:
             self.overdue = True
-            self._end(f"{reason}: busy for longer than busy_s" if self.busy else reason)
+            self._end(
+                f"{reason}: busy for longer than LinkSettings.busy_s" if self.busy else reason
+            )
         else:
             if not self.busy:
                 self.busy, self._silent_since = True, self._received_at

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from holon_actors import ActorSystem
-from holon_actors.actors.cluster import MemberDown, SelfDown
+from holon_actors import ActorSystem, LinkSettings
+from holon_actors.actors.cluster import MemberDown, MemberSuspected, SelfDown
 from holon_actors.testing import Simulation, eventually
 from tests.support.soak import SOAK, runs
 
@@ -157,3 +157,31 @@ def test_who_joins_one_side_of_a_partition_is_known_to_all_when_it_heals(seed: i
         await eventually(lambda: agreed([*systems, late]), within=15.0)
 
     Simulation(seed).run(scenario)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_busy_member_is_not_suspected_and_suspects_nobody(seed: int) -> None:
+    async def scenario(sim: Simulation) -> None:
+        systems = await form(sim, "abcd")
+        heard: list[Any] = []
+        for system in systems:
+            system.events.subscribe(MemberSuspected, heard.append)
+        sim.busy("c", 30)
+        await asyncio.sleep(40)
+        assert heard == []
+        assert agreed(systems)
+
+    Simulation(seed=seed).run(scenario)
+
+
+def test_a_member_that_is_busy_for_too_long_is_declared_down() -> None:
+    async def scenario(sim: Simulation) -> None:
+        for name in "abc":
+            sim.node(name, links=LinkSettings(busy_s=10))
+        a, *_ = await form(sim, "abc")
+        sim.busy("c")
+        await asyncio.sleep(9)
+        assert states(a)["c"] == "alive"
+        await eventually(lambda: states(a)["c"] == "down", within=25)
+
+    Simulation().run(scenario)

@@ -25,6 +25,7 @@ from holon_actors.actors.kernel.address import Address, check_name
 from holon_actors.actors.kernel.events import LinkBusy, LinkDown
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
+from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.distributed.consensus.client.stopped_members import StoppedMembers
 from holon_actors.distributed.consensus.client.targets import Targets
 from holon_actors.distributed.consensus.errors import MemberStopped
@@ -179,7 +180,7 @@ class RequestSender:
 
     def tell(self, request: Any) -> None:
         """Send a message that needs no answer and may be lost."""
-        self._ref(self.targets.pick()).tell(request)
+        tell_always(self._ref(self.targets.pick()), request, None)
 
     async def _attempt(
         self, name: str, request: Callable[[], Any], attempt_s: float | None
@@ -233,7 +234,7 @@ class RequestSender:
             answers = await ref.ask(asked, timeout=limit_s)
         except asyncio.CancelledError:
             if isinstance(asked, WaitingRead):
-                ref.tell(Withdraw(asked.number))
+                tell_always(ref, Withdraw(asked.number), None)
             raise
         except AskTimeout:
             return NoAnswer(f"{name} did not respond", maybe=True)

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text
+from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.errors import GroupMismatch
 from holon_actors.distributed.consensus.member.member_state import MemberState
@@ -109,7 +110,7 @@ class GroupIdentity:
     def _tell(self, sender: ActorRef[Any], *, asks: bool) -> None:
         member_state = self._member_state
         members = _places(member_state.configuration)
-        sender.tell(OtherGroup(member_state.node, self.group_id, members, asks), self._me)
+        tell_always(sender, OtherGroup(member_state.node, self.group_id, members, asks), self._me)
 
 
 def _places(configuration: Configuration) -> list[str]:
