@@ -16,6 +16,7 @@ from holon_transports.codec import Decoder, Encoder
 
 from holon_actors.actors import message
 from holon_actors.actors.remote.large_messages import UNSPLIT_LIMITS, VALUE_LIMITS
+from holon_actors.distributed.slices import sliced
 
 __all__ = ["PART_BYTES", "Packed", "detached", "pack", "pack_parts", "size_of", "unpack"]
 
@@ -103,7 +104,7 @@ def pack_parts(items: Any) -> Iterator[tuple[Packed, int]]:
     step = max(1, count * PART_BYTES // size * 15 // 16 if size else count // 2)
     step = min(step, (count + 1) // 2)  # few rounds also if one item has most of the size
     for first in range(0, count, step):
-        yield from pack_parts(items[first : first + step])
+        yield from pack_parts(sliced(items, first, min(first + step, count)))
 
 
 def unpack(packed: Packed) -> Any:

@@ -308,7 +308,7 @@ class Caller:
             outcome = Outcome.IGNORED if self.system.is_busy(ref) else Outcome.FAILED
             return None, End("timed out", str(error), outcome)
         except (ActorNotFound, MailboxFull) as error:
-            if isinstance(error, MailboxFull) and getattr(error.address, "path", "") == "/":
+            if str(error).startswith("the link of "):
                 # A node of an older release sends this instead of a result that fills its link.
                 return None, End("lost", str(error), Outcome.REFUSED)
             return None, End("not begun", str(error), Outcome.UNREACHABLE)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any, Protocol
 
-from holon_actors.actors import Actor, ActorRef, DeferredReply, Terminated
+from holon_actors.actors import Actor, ActorRef, AlreadyReplied, DeferredReply, Terminated
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
 from holon_actors.mesh.messages import (
@@ -192,7 +192,7 @@ class NodeActor(Actor):
                 at_once = _answered(answer)
             else:
                 self._calls.pop(key, None)
-                reply.send(_answered(answer))
+                _reply(reply, _answered(answer))
 
         token = current_node.set(self._node)  # of the flow that begins
         try:
@@ -218,7 +218,7 @@ class NodeActor(Actor):
                 self._streams[sender, message.number] = stream
             answer = await self._answer(message, sender, stream)
         except asyncio.CancelledError:
-            reply.send(Answered(Code.CANCELLED.value))
+            _reply(reply, Answered(Code.CANCELLED.value))
             return
         except Exception as error:  # noqa: BLE001  # a malformed message: the caller has to know
             answer = Answer(Code.FAILED, error=error)
@@ -229,7 +229,7 @@ class NodeActor(Actor):
             # The reader learns how many items there were, as some may still be on their way.
             answered = replace(answered, value=stream.count)
             stream.finish()
-        reply.send(answered)
+        _reply(reply, answered)
 
     async def _answer(
         self, message: CallFlow, sender: ActorRef[Any] | None, stream: StreamSender | None
@@ -269,6 +269,13 @@ def call_of(message: CallFlow) -> Call:
         json=message.json,
         caller=message.caller,
     )
+
+
+def _reply(reply: DeferredReply, answered: Answered) -> None:
+    try:
+        reply.send(answered)
+    except AlreadyReplied:
+        return  # the actor has stopped, and the caller has got `ActorStopped`
 
 
 def _answered(answer: Answer) -> Answered:

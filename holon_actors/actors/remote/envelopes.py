@@ -50,6 +50,5 @@ FLUSH: Final = 13
 # `traceparent` and `tracestate`, and then all of a TELL, ASK or SEND, which belongs to that trace.
 # To a node with the capability BAGGAGE, `baggage` may follow `tracestate` as a second line.
 TRACED: Final = 14
-# Whether the packet's last buffer ends a frame; whether this is the last part. See
-# `large_messages`.
+# How the packet's last buffer ends; whether this is the last part. See `large_messages`.
 PART: Final = 15

@@ -114,10 +114,10 @@ class Inbound:
                 return
 
     def _part(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, ends_frame, is_last, _, _ = item
+        _, ending, is_last, _, _ = item
         if self._joining:
             raise RemoteProtocolError("a part within a part")
-        frames = self._conversation.assembly.add(buffers, ends_frame is True, is_last is True)
+        frames = self._conversation.assembly.add(buffers, ending, is_last is True)
         if frames is not None:
             self._joining = True
             self.packet(Packet(DATA, 0, 0, 0, 0, 0, memoryview(frames[0]), frames[1:]))

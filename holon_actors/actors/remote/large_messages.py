@@ -14,7 +14,7 @@ import io
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any
+from typing import Any, Final
 
 from holon_transports.codec import Limits
 from holon_transports.transport import Buffer
@@ -25,7 +25,10 @@ from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.settings import LinkSettings
 
 __all__ = [
+    "COMPLETE",
     "MESSAGE_LIMITS",
+    "MORE_BYTES",
+    "MORE_VIEW",
     "UNSPLIT_LIMITS",
     "VALUE_LIMITS",
     "Assembly",
@@ -34,6 +37,12 @@ __all__ = [
     "received_limits",
     "split",
 ]
+
+# What a part says of its last piece: its frame is complete, or continues in the next part. Such a
+# frame is joined to the type that its value needs, which saves a copy: `bytes`, or a writable view.
+COMPLETE: Final = 0
+MORE_BYTES: Final = 1
+MORE_VIEW: Final = 2
 
 _MIB = 2**20
 
@@ -48,7 +57,7 @@ def _limits(size: int, buffers: int) -> Limits:
 VALUE_LIMITS = _limits(2_064 * _MIB, 2**17)
 # Of a message, which has such a value and other fields.
 MESSAGE_LIMITS = _limits(2_112 * _MIB, 2**18)
-# Of a message to a peer without PARTS. Its session ends if 512 MiB wait to be passed on.
+# Of a message to a peer without PARTS. It could not pass on more than 512 MiB.
 UNSPLIT_LIMITS = Limits(buffers_max=900, buffer_max=256 * _MIB, size_max=512 * _MIB)
 
 _PART_MAX = 4 * _MIB
@@ -105,57 +114,61 @@ def split(
         frames.insert(0, (b"".join(before), False))
     *groups, (last, _) = _grouped(frames, _part_bytes(settings))
     parts = []
-    for pieces, ends_frame in groups:
-        envelope = pack((envelopes.PART, ends_frame, False), None)
+    for pieces, ending in groups:
+        envelope = pack((envelopes.PART, ending, False), None)
         part = Parcel([envelope], pieces, sum(map(len, pieces)), 0, ())
         part.own_size = min(part.size, parcel.own_size)
         parcel.size -= part.size
         parcel.own_size -= part.own_size
         parts.append(part)
-    parcel.parts, parcel.buffers = [pack((envelopes.PART, True, True), None)], last
+    parcel.parts, parcel.buffers = [pack((envelopes.PART, COMPLETE, True), None)], last
     return [*parts, parcel]
 
 
 def _grouped(
     frames: Sequence[tuple[Buffer, bool]], most: int
-) -> Iterator[tuple[list[Buffer], bool]]:
-    """Yield the pieces of each part, and whether the last one ends its frame. The others do."""
+) -> Iterator[tuple[list[Buffer], int]]:
+    """Yield the pieces of each part, and the ending of the last one. The others end their
+    frames.
+    """
     pieces: list[Buffer] = []
     size = 0
     for content, ends_frame in frames:
         if pieces and (size + len(content) > most or len(pieces) >= _FRAMES_MAX):
-            yield pieces, True
+            yield pieces, COMPLETE
             pieces, size = [], 0
         rest = memoryview(content)
         while len(rest) > most:
-            yield [rest[:most]], False
+            yield [rest[:most]], MORE_BYTES if type(content) is bytes else MORE_VIEW
             rest = rest[most:]
         pieces.append(rest)
         size += len(rest)
         if not ends_frame:
-            yield pieces, False
+            yield pieces, MORE_BYTES
             pieces, size = [], 0
-    yield pieces, True
+    yield pieces, COMPLETE
 
 
 class Assembly:
     """Joins the parts that a peer sends. `limits` are those of `received_limits`."""
 
-    __slots__ = ("_frames", "_limits", "_size", "_unfinished")
+    __slots__ = ("_ending", "_frames", "_limits", "_size", "_unfinished")
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self._frames: list[Buffer] = []
         self._size = 0
-        # It grows in place, and its content becomes `bytes` without a copy.
-        self._unfinished: io.BytesIO | None = None
+        self._unfinished: io.BytesIO | None = (
+            None  # it grows in place, and is not copied at the end
+        )
+        self._ending = COMPLETE  # of the last part
 
-    def add(self, pieces: Sequence[Buffer], ends_frame: bool, is_last: bool) -> list[Buffer] | None:
+    def add(self, pieces: Sequence[Buffer], ending: int, is_last: bool) -> list[Buffer] | None:
         """Take in a part. Returns the body and the buffers after the last part, else None. Raises
         `RemoteProtocolError`.
         """
         limits = self._limits
-        if not pieces or (is_last and not ends_frame):
+        if not pieces or (is_last and ending != COMPLETE):
             raise RemoteProtocolError("an incomplete part of a message")
         self._size += sum(map(len, pieces))
         if self._size > limits.size_max or len(self._frames) > limits.buffers_max:
@@ -164,20 +177,22 @@ class Assembly:
             )
         for piece in pieces[:-1]:
             self._finish(piece)
-        if ends_frame:
+        if ending == COMPLETE:
             self._finish(pieces[-1])
         else:
             self._unfinished = self._unfinished or io.BytesIO()
             self._unfinished.write(pieces[-1])
+        self._ending = ending
         if not is_last:
             return None
         frames, self._frames, self._size = self._frames, [], 0
         return frames
 
     def _finish(self, piece: Buffer) -> None:
-        if self._unfinished is not None:
-            self._unfinished.write(piece)
-            piece, self._unfinished = self._unfinished.getvalue(), None
+        joined, self._unfinished = self._unfinished, None
+        if joined is not None:
+            joined.write(piece)
+            piece = joined.getvalue() if self._ending == MORE_BYTES else joined.getbuffer()
         self._frames.append(piece)
 
     def clear(self) -> None:

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from holon_transports import CodecError
+from holon_transports import Buffer, CodecError
 from holon_transports.codec import Encoder
 
 from holon_actors.actors.errors import MailboxFull
@@ -268,7 +268,7 @@ class Outbound:
         self._bytes += len(part)
         if self._buffers:
             if copy:
-                self._buffers[self._counted :] = map(bytes, self._buffers[self._counted :])
+                self._buffers[self._counted :] = map(_copied, self._buffers[self._counted :])
             self._count_buffers()
         size = self._bytes - before
         self._own_bytes += size
@@ -479,3 +479,7 @@ class Outbound:
         self._admit(len(self._waiters))
         self.turns.resume()
         return self._session.unacknowledged()
+
+
+def _copied(buffer: Buffer) -> Buffer:
+    return buffer if type(buffer) is bytes else memoryview(bytes(buffer))

@@ -21,10 +21,12 @@ __all__ = ["OwnAskerProxy", "Turns", "is_own", "is_undelivered", "mark_undeliver
 _PROTOCOLS = ("holon.admin.", "holon.cluster.", "holon.mesh.", "holon.raft.", "holon.work.")
 
 
-@lru_cache(maxsize=1024)
-def is_own(cls: type) -> bool:
-    """Return whether a class is a message of one of Holon's protocols."""
+def _is_own(cls: type) -> bool:
     return (wire_name(cls) or "").startswith(_PROTOCOLS)
+
+
+# Returns whether a class is a message of one of Holon's protocols.
+is_own: Callable[[type], bool] = lru_cache(maxsize=1024)(_is_own)
 
 
 def mark_undelivered(error: CodecError) -> None:

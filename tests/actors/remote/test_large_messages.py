@@ -18,7 +18,13 @@ from holon_actors.actors.remote import envelopes, large_messages, node, packets
 from holon_actors.actors.remote._send_window import Parcel, SendWindow
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.flow_control import tell_always
-from holon_actors.actors.remote.large_messages import MESSAGE_LIMITS, Assembly
+from holon_actors.actors.remote.large_messages import (
+    COMPLETE,
+    MESSAGE_LIMITS,
+    MORE_BYTES,
+    MORE_VIEW,
+    Assembly,
+)
 from holon_actors.testing import FaultPlan, Simulation
 from tests.actors.kit import Heard
 from tests.actors.remote.kit import Account, Add, Listener
@@ -143,27 +149,29 @@ def test_a_first_message_that_is_too_large_for_an_older_peer_fails_with_the_reas
     Simulation(1).run(scenario)
 
 
-def test_joining_parts_takes_about_the_memory_of_the_value() -> None:
+@pytest.mark.parametrize(("ending", "kind"), [(MORE_BYTES, bytes), (MORE_VIEW, memoryview)])
+def test_joining_parts_takes_about_the_memory_of_the_value(ending: int, kind: type) -> None:
     assembly, piece = Assembly(MESSAGE_LIMITS), bytes(MIB // 4)
     tracemalloc.start()
     try:
         for _ in range(31):
-            assert assembly.add([piece], False, False) is None
-        frames = assembly.add([piece], True, True)
+            assert assembly.add([piece], ending, False) is None
+        frames = assembly.add([piece], COMPLETE, True)
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
     assert frames == [bytes(8 * MIB)]
+    assert type(frames[0]) is kind
     assert peak < 10 * MIB
 
 
 @pytest.mark.parametrize(
     "parts",
     [
-        [([], True, True)],
-        [([b"x"], False, True)],
-        [([bytes(400)], False, False)] * 3,
-        [([b""] * 6, True, False)] * 3,
+        [([], COMPLETE, True)],
+        [([b"x"], MORE_BYTES, True)],
+        [([bytes(400)], MORE_VIEW, False)] * 3,
+        [([b""] * 6, COMPLETE, False)] * 3,
     ],
 )
 def test_parts_that_make_no_message_within_the_limits_are_rejected(parts: list[Any]) -> None:
@@ -180,7 +188,7 @@ def test_a_part_within_a_part_ends_the_link() -> None:
         there = one.ref(two.spawn(Account).address)
         await there.ask("hello")
         [link] = one._remote.conversations()
-        envelope = Encoder().pack((envelopes.PART, True, True), None)
+        envelope = Encoder().pack((envelopes.PART, COMPLETE, True), None)
         link.session.post(Parcel([envelope], [envelope, b"x"], 1, 0, ()))
         with pytest.raises(NodeUnreachable, match="a part within a part"):
             await there.ask("hello")
