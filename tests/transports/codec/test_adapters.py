@@ -22,6 +22,7 @@ import polars as pl
 import pytest
 from holon_transports.codec import Decoder, Encoder, dumps, loads
 from holon_transports.errors import CodecError
+from pydantic import HttpUrl
 
 REORDERED = OrderedDict(a=1, b=2)
 REORDERED.move_to_end("a")
@@ -53,6 +54,7 @@ REORDERED.move_to_end("a")
         ZoneInfo("Europe/Berlin"),
         ipaddress.ip_network("10.0.0.0/8"),
         ipaddress.ip_address("::1"),
+        HttpUrl("https://example.org/a?b=1"),
         {Path("a"): {Fraction(1, 2)}},
     ],
     ids=lambda value: type(value).__name__,

@@ -195,6 +195,9 @@ POLARS = pl.DataFrame(
         "struct": [{"a": [1]}, None],
         "array": pl.Series([[1, 2], [3, 4]], dtype=pl.Array(pl.Int8, 2)),
         "nothing": [None, None],
+        "wide": pl.Series([1, 2**100], dtype=pl.Int128),
+        "time": [dt.time(1), None],
+        "tags": pl.Series([["a"], []], dtype=pl.List(pl.Categorical)),
     }
 )
 
@@ -248,6 +251,23 @@ def test_a_value_of_pyarrow_arrives_equal(value: Any) -> None:
     assert getattr(back, "shape", None) == getattr(value, "shape", None)
     if hasattr(value, "schema"):
         assert back.schema.equals(value.schema, check_metadata=True)
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        pl.DataFrame({"words": [[f"the words of row {n}"] for n in range(1_000)]}),
+        pa.table(
+            {"words": pa.array([f"the words of row {n}" for n in range(1_000)], "string_view")}
+        ),
+    ],
+    ids=["polars", "pyarrow"],
+)
+def test_a_slice_is_sent_without_the_strings_of_other_rows(table: Any) -> None:
+    data = dumps(table[500:502])
+    assert b"row 499" not in data
+    assert b"row 502" not in data
+    assert loads(data).equals(table[500:502])
 
 
 def stream_of(table: Any, **options: Any) -> bytes:

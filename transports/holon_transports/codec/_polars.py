@@ -13,6 +13,10 @@ from holon_transports.errors import CodecError
 
 __all__ = ["ADAPTERS"]
 
+# A slice of nested string views would be written with the strings of all rows. polars 1.0 lacks the
+# option, and writes no views.
+_WITHOUT_VIEWS = {"compat_level": pl.CompatLevel.oldest()} if hasattr(pl, "CompatLevel") else {}
+
 
 def _read_frame(value: Any) -> list[Any]:
     for name, dtype in value.schema.items():
@@ -22,7 +26,7 @@ def _read_frame(value: Any) -> list[Any]:
             )
     sink = BytesIO()
     try:
-        value.write_ipc_stream(sink, compression="uncompressed")
+        value.write_ipc_stream(sink, compression="uncompressed", **_WITHOUT_VIEWS)
     except pl.exceptions.PanicException as error:  # no subclass of Exception
         raise CodecError(f"polars cannot write this table: {error}"[:300]) from error
     stream = sink.getvalue()  # not copied

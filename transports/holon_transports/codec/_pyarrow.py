@@ -13,10 +13,12 @@ from holon_transports.errors import CodecError
 __all__ = ["ADAPTERS", "batch_of", "stream_of"]
 
 _ALIGNMENT = 8  # bytes, as Arrow's format requires
+_WITH_OFFSETS = {pa.string_view().id: pa.large_string(), pa.binary_view().id: pa.large_binary()}
 
 
 def stream_of(table: Any) -> memoryview:
     """Return a table or record batch as a stream. Raises `CodecError`."""
+    table = _compacted(table)
     counter = pa.MockOutputStream()  # a buffer that grows would take up to twice the memory
     _write(table, counter)
     buffer = pa.allocate_buffer(counter.size())
@@ -24,6 +26,17 @@ def stream_of(table: Any) -> memoryview:
     stream = memoryview(buffer).cast("B")
     check_stream(stream)
     return stream
+
+
+def _compacted(table: Any) -> Any:
+    """Copy the columns of string views, whose slices are written with the strings of all rows."""
+    if _WITH_OFFSETS.keys().isdisjoint(each.id for each in table.schema.types):
+        return table
+    fields = [each.with_type(_WITH_OFFSETS.get(each.type.id, each.type)) for each in table.schema]
+    try:
+        return table.cast(pa.schema(fields)).cast(table.schema)
+    except pa.ArrowNotImplementedError:  # before pyarrow 18
+        return table
 
 
 def _write(table: Any, sink: Any) -> None:

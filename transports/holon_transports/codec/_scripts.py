@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterable
+from functools import lru_cache
 from itertools import takewhile
 from pathlib import PurePath
 
@@ -18,12 +19,16 @@ _MAIN = "__main__"
 _SCRIPT = re.compile(r"__main__(?:\((.*)\))?")
 
 
-def _path_of(cls: type) -> list[str]:
+def _path_of(cls: type) -> tuple[str, ...]:
     """Return the parts of the path of a class's module, as in an import. A notebook has none."""
     file = getattr(sys.modules.get(cls.__module__), "__file__", None)
-    if not isinstance(file, str) or file.startswith("<"):
-        return []
-    return [part for part in PurePath(file).with_suffix("").parts if part not in ("__init__", "/")]
+    return _parts_of(file) if isinstance(file, str) and not file.startswith("<") else ()
+
+
+@lru_cache(256)
+def _parts_of(file: str) -> tuple[str, ...]:
+    parts = PurePath(file).with_suffix("").parts
+    return tuple(part for part in parts if part not in ("__init__", "/"))
 
 
 def script_name(cls: type) -> str | None:
@@ -51,14 +56,14 @@ def closest(name: str, classes: Iterable[type]) -> type | None:
         and (score := _score(name.removesuffix(f".{cls.__qualname__}"), cls)) is not None
     }
     most = max(scores.values(), default=0)
-    best = {tuple(_path_of(cls)): cls for cls, score in scores.items() if score == most}
+    best = {_path_of(cls): cls for cls, score in scores.items() if score == most}
     return best.popitem()[1] if len(best) == 1 else None
 
 
 def _score(module: str, cls: type) -> int | None:
     """Return how many parts at the ends of two paths agree, or None if the modules differ."""
     script = _SCRIPT.fullmatch(module)
-    theirs = module.split(".") if script is None else PurePath(script[1] or "").parts
+    theirs = module.split(".") if script is None else re.findall("[^/]+", script[1] or "")
     ours = _path_of(cls)
     pairs = zip(reversed(theirs), reversed(ours), strict=False)
     common = len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))

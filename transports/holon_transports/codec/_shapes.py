@@ -60,12 +60,21 @@ class Shape:
     @cached_property
     def checks(self) -> dict[str, Check]:
         """The check of each field's value."""
-        return self.fresh_checks()
+        return self._compiled()
 
     def fresh_checks(self) -> dict[str, Check]:
         """Compile the checks again from the type hints as they can be resolved now. A class that is
         only sent may name a class that is defined later.
         """
+        if self._is_resolved:
+            return self.checks
+        return self._compiled()
+
+    @cached_property
+    def _is_resolved(self) -> bool:
+        return not self.checked or self.hints is not None or resolved_hints(self.cls)[1]
+
+    def _compiled(self) -> dict[str, Check]:
         hints = self.hints
         if hints is None:
             hints = resolved_hints(self.cls)[0] if self.checked else {}

@@ -38,7 +38,7 @@ _STANDARD = (
     *("array", "builtins", "collections", "datetime", "fractions"),
     *("ipaddress", "pathlib", "types", "zoneinfo"),
 )
-LIBRARIES = ("numpy", "pandas", "polars", "pyarrow")
+LIBRARIES = ("numpy", "pandas", "polars", "pyarrow", "pydantic")
 
 # The module whose `ADAPTERS` has the classes of a package or module.
 _PROVIDERS = {
