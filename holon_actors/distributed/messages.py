@@ -35,12 +35,13 @@ __all__ = [
     "Results",
     "RunBatch",
     "SlotsChanged",
+    "TasksReturned",
     "WorkerLeaving",
     "WorkerReady",
 ]
 
 # What a peer understands; 0 is 0.1.0. With 1 came `RecallBatch`, `BatchLogged`, `SlotsChanged`,
-# `JobWarning`, batches that are returned, labels and compositions.
+# `JobWarning`, tasks that are returned, labels and compositions.
 PROTOCOL = 1
 
 # --- between a coordinator and its workers ---
@@ -58,12 +59,11 @@ class Enlist:
 
 @message(name="holon.work.FlowFacts")
 class FlowFacts:
-    """The code that a worker or a client has under the name of a flow."""
+    """The code that a worker has under the name of a flow."""
 
     name: str
     version: str | None
-    fingerprint: str
-    module: str
+    code: str  # MODULE:FINGERPRINT
     requires: list[str] | None = None
 
 
@@ -125,6 +125,7 @@ class RunBatch:
     composition: Packed | None = None  # of the worker's flows, to run in place of `flow`
     requires: list[str] | None = None
     depth: int = 0
+    hash_key: str | None = None
 
 
 @message(name="holon.work.RecallBatch")
@@ -132,6 +133,15 @@ class RecallBatch:
     """Another worker could begin a batch now. Answered with `BatchRefused` unless it has begun."""
 
     lease: int
+
+
+@message(name="holon.work.TasksReturned")
+class TasksReturned:
+    """The tasks of a batch from `start` on have not begun, and will not, as those before are slow."""
+
+    lease: int
+    start: int
+    ran_s: float
 
 
 @message(name="holon.work.BatchLogged")
@@ -227,7 +237,7 @@ class OpenJob:
     composition: Packed | None = None  # then `flow` only describes it
     leaves: list[tuple[str, str | None]] | None = None  # the flows that it is made of
     requires: list[str] | None = None  # labels
-    own_code: list[FlowFacts] | None = None  # the client's
+    own_code: str = ""  # the client's, as in `FlowFacts`, for each flow and joined by commas
     ordered: bool = False  # the tasks before a failed one are finished
     each: bool = False  # the result is a list, with one for each task
     wait_for_workers_s: float | None = None
@@ -300,6 +310,7 @@ class FollowJob:
     """Tell the sender the results of a durable job, and its end."""
 
     job: str
+    protocol: int = 0
 
 
 @message(name="holon.work.CancelJob")

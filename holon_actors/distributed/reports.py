@@ -58,7 +58,7 @@ class JobTrace:
 
 @message(name="holon.work.LogLine")
 class LogLine:
-    """A line that a task has logged."""
+    """A line that a task has logged or printed."""
 
     at: float  # seconds since 1970
     level: str
@@ -77,6 +77,7 @@ class JobDetails:
     trace: JobTrace
     log: list[LogLine]
     traceback: str = ""
+    logged: int = 0  # the number of all lines so far, of which `log` has the last ones
 
 
 @message(name="holon.work.DescribeJobs")
@@ -91,6 +92,7 @@ class DescribeJob:
     """Ask for one job. Answered with `JobDetails`, or None if no job has this id."""
 
     job: str
+    log_from: int = 0  # the number of the first line that is wanted
 
 
 @message(name="holon.work.NotLeading")

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.metrics import read_system
 from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.actors.remote.flow_control import has_room
 from holon_actors.distributed.backends import BackendActor, FlowCode, cluster_at, connect
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
+from holon_actors.distributed.client.input_check import check_wait
 from holon_actors.distributed.consensus import MemberStopped
 from holon_actors.distributed.coordinator.coordinator_actor import (
     ACTOR_NAME,
@@ -49,6 +51,8 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
     - `strategy`: the load balancing strategy: "least-loaded", "round-robin", "random" or
       "consistent-hash".
     - `settings`: how tasks are distributed, see `SchedulingSettings`.
+    - `wait_for_workers`: how many seconds a job waits for a worker that can run it, unless the job
+      has its own value.
     - `advertise`, `security`, `insecure`, `heartbeat`, `name`: as for `ActorSystem`.
     - `system`: an existing actor system to use. By default the coordinator creates its own.
     """
@@ -69,7 +73,9 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         consensus: Consensus | None = None,
         backend: str | None = None,
         system: ActorSystem | None = None,
+        wait_for_workers: float | None = None,
     ) -> None:
+        self._wait_for_workers_s = check_wait(wait_for_workers)
         protected = is_protected(system, security, insecure)
         self._workers = tuple(
             url for urls in (workers, nodes) for url in checked_urls(urls, protected=protected)
@@ -166,8 +172,14 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             settings=self._settings,
             tell=tell,
             unreachable=unreachable,
+            is_busy=self.system.is_busy,
+            has_room=has_room,
+            wait_for_workers_s=self._wait_for_workers_s,
         )
         return self._runner
+
+    def _demand(self) -> dict[frozenset[str], int]:
+        return {} if self._runner is None else self._runner.scheduler.demand()
 
     def _code_of(self, served: Any) -> FlowCode | None:
         return None if self._cluster is None else FlowCode.of(served)
@@ -192,7 +204,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             name=ACTOR_NAME if self._cluster is None else None,  # other nodes use no backend
         )
         if self._cluster is not None:
-            self._backend = self.system.spawn(BackendActor, self._cluster, self._actor)
+            self._backend = self.system.spawn(BackendActor, self._cluster, self._actor, self._demand)
         others: tuple[str, ...] = ()
         if self._consensus is None:
             self._actor.tell(Lead(1))

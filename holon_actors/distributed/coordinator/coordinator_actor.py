@@ -8,13 +8,18 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Terminated
+from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.kept import KeptSent, ReadKept
 from holon_actors.distributed.messages import (
     AddInput,
     BatchCrashed,
     BatchDone,
+    PROTOCOL,
+    BatchLogged,
     BatchRefused,
+    SlotsChanged,
+    TasksReturned,
     CancelJob,
     ClientHello,
     CoordinatorAddresses,
@@ -34,7 +39,13 @@ ACTOR_NAME = "coordinator"
 WORKER = "worker"
 TICK_S = 0.2
 
-_OF_WORKERS = (BatchDone, BatchRefused, BatchCrashed, KeptSent, WorkerLeaving, WorkerReady)
+_OF_WORKERS = frozenset(
+    {
+        *(BatchDone, BatchRefused, BatchCrashed, BatchLogged, TasksReturned),
+        *(KeptSent, SlotsChanged, WorkerLeaving, WorkerReady),
+    }
+)
+_OF_CLIENTS = frozenset({OpenJob, AddInput, FollowJob, CancelJob})
 
 Tell = Callable[[ActorRef[Any], Any], None]
 MakeRunner = Callable[[int, Tell, Mapping[str, str]], JobRunner]
@@ -94,9 +105,18 @@ class CoordinatorActor(Actor):
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Take in what workers and clients say."""
+        kind = type(message)
+        if sender is not None and kind in _OF_WORKERS:
+            self._on_worker(message, sender)
+        elif sender is not None and kind in _OF_CLIENTS:
+            if self._runner is not None:  # else the client repeats it to the next leader
+                self._on_client(self._runner, message, sender)
+        else:
+            self._on_other(message, sender)
+        self._go_on()
+
+    def _on_other(self, message: Any, sender: ActorRef[Any] | None) -> None:
         match message:
-            case _ if sender is not None and isinstance(message, _OF_WORKERS):
-                self._on_worker(message, sender)
             case ClientHello() if sender is not None:
                 self._welcome(sender)
             case Linked() | NotLinked():
@@ -112,19 +132,16 @@ class CoordinatorActor(Actor):
                     self._runner.tick()
             case DescribeJob() | DescribeJobs() | ReadKept():
                 self._on_question(message)
-            case _ if self._runner is not None and sender is not None:
-                self._on_client(self._runner, message, sender)
             case _:
                 self.unhandled(message)
-        self._go_on()
 
     def _welcome(self, client: ActorRef[Any]) -> None:
         self._clients[client] = None
         self.watch(client)
         if self._members:
-            client.tell(CoordinatorAddresses(self._members), self.ref)
+            self._send(client, CoordinatorAddresses(self._members))
         if self._runner is not None:
-            client.tell(Leading(self._epoch), self.ref)
+            self._send(client, Leading(self._epoch, PROTOCOL))
 
     def _go_on(self) -> None:
         """Send tasks to workers that have room, and end a drain once nothing is left to do."""
@@ -143,8 +160,8 @@ class CoordinatorActor(Actor):
         match message:
             case _ if runner is None:
                 self.reply(NotLeading())
-            case DescribeJob(job=job):
-                self.reply(runner.reports.details(job))
+            case DescribeJob(job=job, log_from=log_from):
+                self.reply(runner.reports.details(job, log_from))
             case DescribeJobs(most=most):
                 self.reply(runner.reports.newest(most))
             case ReadKept():
@@ -171,12 +188,24 @@ class CoordinatorActor(Actor):
         match message:
             case BatchDone():
                 runner.on_done(message)
+            case BatchLogged():
+                runner.on_logged(message)
+            case TasksReturned():
+                runner.on_returned(message)
             case KeptSent():
                 runner.kept.on_sent(message)
             case BatchRefused():
                 runner.on_refused(message)
             case BatchCrashed():
                 runner.on_crashed(message)
+            case _:
+                self._on_worker_change(runner, message, sender)
+
+    @staticmethod
+    def _on_worker_change(runner: JobRunner, message: Any, sender: ActorRef[Any]) -> None:
+        match message:
+            case SlotsChanged():
+                runner.change_slots(sender, message)
             case WorkerReady():
                 runner.add_worker(sender, message)
             case WorkerLeaving():
@@ -188,12 +217,10 @@ class CoordinatorActor(Actor):
                 runner.open(message, sender)
             case AddInput():
                 runner.add_input(message, sender)
-            case FollowJob(job=job):
-                runner.follow(job, sender)
+            case FollowJob(job=job, protocol=protocol):
+                runner.follow(job, sender, protocol)
             case CancelJob(job=job, withdrawn=withdrawn):
                 runner.cancel(job, sender if withdrawn else None)
-            case _:
-                self.unhandled(message)
 
     def _on_end(self, ref: ActorRef[Any]) -> None:
         self._workers.pop(ref, None)
@@ -212,14 +239,14 @@ class CoordinatorActor(Actor):
         self._epoch = epoch
         self._runner = runner = self._make_runner(epoch, self._send, self.unreachable)
         for worker, ready in self._workers.items():
-            worker.tell(Enlist(epoch), self.ref)
+            self._send(worker, Enlist(epoch))
             runner.add_worker(worker, ready)
         runner.resume()
-        self._tell_clients(Leading(epoch))
+        self._tell_clients(Leading(epoch, PROTOCOL))
 
     def _tell_clients(self, message: Leading | NotLeading) -> None:
         for client in self._clients:
-            client.tell(message, self.ref)
+            self._send(client, message)
 
     def _send(self, ref: ActorRef[Any], message: Any) -> None:
-        ref.tell(message, self.ref)
+        tell_always(ref, message, self.ref)

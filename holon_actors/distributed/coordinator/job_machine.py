@@ -8,7 +8,8 @@ from typing import Any, TypeVar
 
 from holon_actors.distributed.consensus import NewerFormat, StateMachine
 from holon_actors.distributed.consensus.machines import StateMismatch
-from holon_actors.distributed.coordinator.job_table import JobTable, StoredJob
+from holon_actors.distributed.coordinator.job_table import JobTable
+from holon_actors.distributed.coordinator.stored_jobs import StoredJob, StoredJobs
 from holon_actors.distributed.packed import Packed, size_of
 
 __all__ = ["JobMachine"]
@@ -40,7 +41,7 @@ class JobMachine(StateMachine):
     def snapshot_parts(self) -> Iterable[Any]:
         """Return each job, as it is now."""
         head = {"format": f"{_NAME}/{_VERSION}", "epoch": self.table.epoch}
-        return _parts(head, [job.copy() for job in self.table.jobs.values()])
+        return _parts(head, self.table.jobs.copies())
 
     def restore_parts(self, parts: Iterator[Any]) -> Iterator[None]:
         """Replace all jobs. Raises `StateMismatch`, with a `NewerFormat` as its cause if a later
@@ -52,19 +53,21 @@ class JobMachine(StateMachine):
         if not isinstance(head, dict) or name != _NAME or int(number) > _VERSION:
             newer = NewerFormat(str(form), f"{_NAME}/{_VERSION}") if name == _NAME else None
             raise StateMismatch("the job table", f"its format is {form!r}") from newer
-        self.table.jobs = {}
+        jobs = self.table.jobs = StoredJobs()
         self.table.epoch = head["epoch"]
         for part in parts:
             if isinstance(part, list):
                 job = StoredJob.from_parts(part)
-                self.table.jobs[job.opened.id] = job
+                jobs[job.opened.id] = job
+                if job.finished_at is not None:
+                    jobs.note_finished(job.opened.id)
             else:
                 job.input += part["input"]
                 job.results += part["results"]
             yield
 
 
-def _parts(head: dict[str, Any], jobs: list[StoredJob]) -> Iterator[Any]:
+def _parts(head: dict[str, Any], jobs: Iterable[StoredJob]) -> Iterator[Any]:
     """Yield each job, and after it its input and its results, which may be large."""
     yield head
     for job in jobs:

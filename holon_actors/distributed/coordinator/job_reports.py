@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from heapq import nlargest
+from itertools import islice
 from operator import attrgetter
 from typing import Any
 
 from holon_actors.actors.remote.error_codec import rebuild, remote_traceback
+from holon_actors.distributed.coordinator.job_log import JobLog, lines_from
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import StoredJob
 from holon_actors.distributed.coordinator.running_job import RunningJob
@@ -37,26 +39,29 @@ class JobReports:
     def newest(self, most: int) -> list[JobInfo]:
         """Return the newest jobs, the newest first."""
         shift_s = self._wall() - self._clock()
-        active = set(self._jobs)
-        stored = [job for job in self._store.table.jobs.values() if job.opened.id not in active]
+        table = self._store.table.jobs
+        ended = (job_id for job_id in reversed(table) if job_id not in self._jobs)
         running = nlargest(most, self._jobs.values(), key=attrgetter("opened_at"))
         infos = [self._of_running(job, shift_s) for job in running]
-        infos += map(_of_stored, nlargest(most, stored, key=attrgetter("accepted_at")))
+        infos += [_of_stored(table[job_id]) for job_id in islice(ended, max(0, most))]
         return nlargest(most, infos, key=attrgetter("accepted_at"))
 
-    def details(self, job_id: str) -> JobDetails | None:
-        """Return all that is known of a job."""
+    def details(self, job_id: str, log_from: int = 0) -> JobDetails | None:
+        """Return all that is known of a job, with its log from the line `log_from` on."""
         job = self._jobs.get(job_id)
         if job is not None:
             info = self._of_running(job, self._wall() - self._clock())
-            log = [] if job.times is None else list(job.times.log)
-            return JobDetails(info, self.trace(job), log)
+            log = job.log or JobLog()
+            lines = lines_from(log_from, log.lines, log.count)
+            return JobDetails(info, self.trace(job), lines, "", log.count)
         stored = self._store.table.jobs.get(job_id)
         if stored is None:
             return None
         trace = stored.trace or JobTrace(0.0, 0.0, 0.0, 0, [])
         traceback = "" if stored.error is None else remote_traceback(rebuild(stored.error))
-        return JobDetails(_of_stored(stored), trace, stored.log, traceback)
+        logged = max(stored.logged, len(stored.log))
+        lines = lines_from(log_from, stored.log, logged)
+        return JobDetails(_of_stored(stored), trace, lines, traceback, logged)
 
     def trace(self, job: RunningJob) -> JobTrace:
         """Return where the time of a job has gone until now."""

@@ -11,8 +11,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from holon_transports import CodecError
+
 from holon_actors.actors import ActorRef
 from holon_actors.actors.remote.error_codec import describe
+from holon_actors.distributed.coordinator.code_warnings import changed_code, other_code
 from holon_actors.distributed.coordinator.job_reports import JobReports
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import (
@@ -40,7 +43,13 @@ from holon_actors.distributed.messages import (
     AddInput,
     BatchCrashed,
     BatchDone,
+    BatchLogged,
     BatchRefused,
+    JobWarning,
+    RecallBatch,
+    RunBatch,
+    SlotsChanged,
+    TasksReturned,
     JobEnded,
     JobOpened,
     OpenJob,
@@ -49,7 +58,7 @@ from holon_actors.distributed.messages import (
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling import (
-    JobPlan,
+    JobTasks,
     Lease,
     Lost,
     Scheduler,
@@ -79,6 +88,9 @@ class JobRunner:
         settings: SchedulingSettings,
         tell: Callable[[Ref, Any], None],
         unreachable: Mapping[str, str],
+        is_busy: Callable[[Ref], bool] = lambda _ref: False,
+        has_room: Callable[[Any], bool] = lambda _ref: True,
+        wait_for_workers_s: float | None = None,
     ) -> None:
         self._scheduler = scheduler
         self._store = store
@@ -86,12 +98,15 @@ class JobRunner:
         self._clock = clock
         self._wall = wall
         self._tell = tell
-        self._workers = WorkerRegistry(scheduler, clock, tell, unreachable)
+        self._is_busy = is_busy
+        self._has_room = has_room
+        self._workers = WorkerRegistry(scheduler, clock, tell, unreachable, wait_for_workers_s)
+        self._streamed: dict[str, RunningJob] = {}  # whose clients wait for room to send input
         self.is_draining = False  # new jobs are refused
         self.jobs: dict[str, RunningJob] = {}
         self._ending: dict[str, RunningJob] = {}  # whose end is not stored yet
-        self._watch = JobWatch(scheduler)
-        self._retention = Retention(settings, store.table.jobs.values())
+        self._watch = JobWatch()
+        self._retention = Retention(settings, store.table.jobs)
         self.kept = KeptReads(store, self._workers, self._run_again)
         self.reports = JobReports(ChainMap(self.jobs, self._ending), store, clock, wall)
         self._attempts_max = settings.poison_threshold
@@ -105,7 +120,7 @@ class JobRunner:
     # --- workers ---
 
     def add_worker(self, ref: Ref, ready: WorkerReady) -> None:
-        """Send tasks to a worker. One that is known has other flows now."""
+        """Send tasks to a worker. One that is known has changed."""
         self._workers.add(ref, ready)
 
     def lose_worker(self, ref: Ref) -> None:
@@ -120,6 +135,12 @@ class JobRunner:
         """Send a worker no more tasks."""
         self._workers.drain(ref)
 
+    def change_slots(self, ref: Ref, changed: SlotsChanged) -> None:
+        """Take in how many slots a worker really has for batches."""
+        name = self._workers.names.get(ref)
+        if name is not None:
+            self._scheduler.set_slots(name, changed.blocked, changed.waiting)
+
     def _recover(self, leases: list[Lease], lost: list[Lost], cause: str) -> None:
         """Log the retries of the tasks of dead leases, and fail the jobs that have `lost` ones."""
         failed = {each.job for each in lost}
@@ -128,11 +149,12 @@ class JobRunner:
             if job is not None and job.times is not None:
                 job.times.retries = lease.job.retried
                 if job.opened.id not in failed:
-                    self._log_retry(job.opened, job.times, lease, cause)
+                    self._log_retry(job, lease, cause)
         for each in lost:
             self._on_lost(each)
 
-    def _log_retry(self, opened: OpenJob, times: JobTimes, lease: Lease, cause: str) -> None:
+    def _log_retry(self, job: RunningJob, lease: Lease, cause: str) -> None:
+        opened = job.opened
         spans = [each for span in lease.left for each in lease.job.done.missing(*span)]
         if not spans:
             return  # a copy of the batch has finished them
@@ -140,7 +162,7 @@ class JobRunner:
         tasks = f"task {first}" if count == 1 else f"{count} tasks from task {first}"
         what = f"{tasks} of flow {opened.flow!r} (job {opened.id!r})"
         text = retry_text(what, lease.job.deaths.at(first)[0], self._attempts_max, cause, 0.0)
-        times.add_log(lease.worker.name, [LogLine(self._wall(), "WARNING", LOGGER, text)])
+        job.add_log(lease.worker.name, [LogLine(self._wall(), "WARNING", LOGGER, text)])
         self._retry_log.write(opened.flow, self._clock(), lambda: text)
 
     def _on_lost(self, lost: Lost) -> None:
@@ -170,26 +192,37 @@ class JobRunner:
         if known is not None and known.client is None:
             return  # it is being accepted, and the client will be told
         if known is not None:
-            self._watch.remove(known)
-            self._workers.cancel(self._scheduler.remove_job(opened.id))
+            self._unschedule(known)
         job = self.jobs[opened.id] = RunningJob(opened, client, self._clock())
         if not opened.durable:
-            self._schedule(job)
-            self._tell(client, JobOpened(opened.id))
+            tasks = self._schedule(job)
+            job.slots = tasks.work.slots
+            self._tell(client, JobOpened(opened.id, slots=job.slots))
+            if opened.protocol:
+                self._streamed[opened.id] = job
 
-    def _schedule(self, job: RunningJob) -> None:
-        opened = job.opened
-        plan = JobPlan(
-            id=opened.id,
-            flow=(opened.flow, opened.version),
-            partition=opened.slice_of is not None,
-            repeatable=opened.repeatable,
-            priority=opened.priority,
-            hash_key=opened.hash_key,
-            task_bytes=opened.task_bytes,
-        )
-        self._scheduler.add_job(plan, self._clock())
+    def _schedule(self, job: RunningJob) -> JobTasks:
+        tasks = job.tasks = self._scheduler.add_job(job.plan(), self._clock())
         self._watch.add(job)
+        versions, own = tasks.work.versions, job.opened.own_code
+        if own and versions and own not in versions:
+            self._warn(job, other_code(job.needs, own, min(versions)))
+        return tasks
+
+    def _unschedule(self, job: RunningJob) -> None:
+        self._watch.remove(job)
+        self._streamed.pop(job.opened.id, None)
+        self._workers.cancel(self._scheduler.remove_job(job.opened.id))
+
+    def _warn(self, job: RunningJob, text: str | None) -> None:
+        """Put a warning into the log of a job, and tell the client that has sent it."""
+        if text is None or text == job.warning:
+            return
+        job.warning = text
+        job.add_log("", [LogLine(self._wall(), "WARNING", "holon_actors", text)])
+        if job.opened.protocol and job.submitter in job.followers:
+            assert job.submitter is not None
+            self._tell(job.submitter, JobWarning(job.opened.id, text))
 
     def add_input(self, piece: AddInput, client: Ref) -> None:
         """Take input of a job. A durable job is accepted once it has all."""
@@ -197,6 +230,8 @@ class JobRunner:
         if job is None or job.client != client or job.input.total is not None:
             return  # it has all its input
         job.input.add(piece)
+        if piece.complete:
+            self._streamed.pop(piece.job, None)
         if job.is_accepted:
             if piece.value is not None:
                 size = 0 if job.opened.slice_of else size_of(piece.value)
@@ -213,8 +248,14 @@ class JobRunner:
                 self.jobs.pop(job.opened.id, None)
                 self._tell(client, JobEnded(job.opened.id, "failed", error=described(error)))
                 return
-            self._tell(client, JobOpened(job.opened.id))
-            if job.opened.id in self.jobs:  # else it was cancelled meanwhile
+            is_running = job.opened.id in self.jobs  # else it was cancelled meanwhile
+            is_followed = is_running and bool(job.opened.protocol)
+            if is_followed:
+                job.followers.append(client)
+            if is_running:
+                self._schedule(job)  # first, for the warnings of a client that is about to leave
+            self._tell(client, JobOpened(job.opened.id, is_followed=is_followed))
+            if is_running:
                 self._begin_stored(job)
 
         job.client = None
@@ -223,17 +264,18 @@ class JobRunner:
     def _begin_stored(self, job: RunningJob) -> None:
         """Run what is left of a durable job."""
         job.is_accepted = True
-        self._schedule(job)
         done = self._store.table.jobs[job.opened.id].done
         job.told = done.count
         for piece in job.input:
-            for span in done.missing(piece.start, piece.stop):
-                self._scheduler.extend(job.opened.id, *span)
+            assert piece.value is not None
+            size = 0 if job.opened.slice_of else size_of(piece.value) // (piece.stop - piece.start)
+            for start, stop in done.missing(piece.start, piece.stop):
+                self._scheduler.extend(job.opened.id, start, stop, size * (stop - start))
         self._check_done(job)
 
     def resume(self) -> None:
         """Run the durable jobs that another coordinator has accepted."""
-        for job_id in self._store.table.jobs:
+        for job_id in self._store.table.jobs.running():
             self._run_again(job_id)
 
     def _run_again(self, job_id: str) -> None:
@@ -244,18 +286,24 @@ class JobRunner:
             for piece in stored.input:
                 job.input.add(piece)
             job.input.total = stored.total
+            tasks = self._schedule(job)
+            tasks.code = job.code = stored.results[-1].code if stored.results else None
             self._begin_stored(job)
             for task in stored.unknown_tasks():
                 self._on_lost(Lost(job_id, (task, task + 1), "", is_poison=False))
 
-    def follow(self, job_id: str, client: Ref) -> None:
+    def follow(self, job_id: str, client: Ref, protocol: int = 0) -> None:
         """Tell a client the results of a durable job, those that come too."""
         stored = self._store.table.jobs.get(job_id)
         if stored is None:
             error = described(JobNotFound(f"no job {job_id!r} is known to the coordinator"))
             self._tell(client, JobEnded(job_id, "unknown", error=error))
             return
-        opened = replace(stored.opened, others=None, context=None)
+        if stored.opened.each and not protocol:
+            error = described(JobError(f"job {job_id!r} needs a client of a newer release"))
+            self._tell(client, JobEnded(job_id, "unknown", error=error))
+            return
+        opened = replace(stored.opened, others=None, context=None, composition=None)
         self._tell(client, JobOpened(job_id, opened, stored.total))
         for each in stored.results:
             self._tell(client, each.for_client(job_id))
@@ -281,60 +329,97 @@ class JobRunner:
                 job.followers.remove(client)
             if job.client == client:
                 self.cancel(job.opened.id)
+        if client in self._scheduler.paused:
+            self._scheduler.resume(client)
 
     # --- tasks ---
 
     def assign(self) -> None:
         """Send tasks to workers that have room."""
-        for lease in self._scheduler.assign(self._clock()):
+        scheduler = self._scheduler
+        if scheduler.paused:
+            for client in [each for each in scheduler.paused if self._has_room(each)]:
+                scheduler.resume(client)
+        for lease in scheduler.assign(self._clock()):
             self._send(lease)
 
     def _send(self, lease: Lease) -> None:
         job = self.jobs[lease.job.plan.id]
         if job.opened.seen and not job.opened.durable and not lease.may_repeat:
             error = described(OutcomeUnknown(job.opened.flow))
-            self._fail(job, error, lease.span[0], "")
+            self._end(job, JobEnded(job.opened.id, "failed", 0, error, lease.span[0]))
             return
         if job.times is None:
-            job.times = JobTimes(self._clock())
+            job.times = JobTimes(lease.began)
+        if job.code != lease.job.code:
+            self._note_code(job, lease.job.code or "")
         is_durable = job.opened.durable
         keep_above = KEEP_ABOVE if lease.may_repeat and is_durable else None
-        batch = job.batch_of(lease, self._epoch, self._clock(), keep_above)
+        batch = job.batch_of(lease, self._epoch, lease.began, keep_above)
         if lease.may_repeat or not is_durable:
-            self._workers.send(lease.worker.name, batch)
+            self._send_batch(job, lease, batch)
             return
 
         def begun(error: BaseException | None) -> None:
             if error is None and lease.number in self._scheduler.leases:
-                self._workers.send(lease.worker.name, batch)
+                self._send_batch(job, lease, batch)
 
         # The next coordinator that leads has to know that these tasks may have run.
         self._store.commit(TasksBegun(job.opened.id, *lease.span), begun)
 
+    def _send_batch(self, job: RunningJob, lease: Lease, batch: RunBatch) -> None:
+        try:
+            self._workers.send(lease.worker.name, batch)
+        except CodecError as error:  # too large for a worker of an older release
+            self._fail(job, described(error), batch.start, lease.worker.name)
+
+    def _note_code(self, job: RunningJob, code: str) -> None:
+        before, job.code = job.code, code
+        if before is not None:
+            self._warn(job, changed_code(job.opened.id, before, code))
+        elif code != job.opened.own_code:
+            self._warn(job, other_code(job.needs, job.opened.own_code, code))
+
     def on_done(self, done: BatchDone) -> None:
         """Take results. Those of a lease that has ended are late, and dropped."""
-        lease = self._scheduler.leases.get(done.lease)
+        scheduler = self._scheduler
+        lease = scheduler.leases.get(done.lease)
         if lease is None:
             return
         job = self.jobs[lease.job.plan.id]
-        self._note_times(job, lease, done)
         # Waits at a busy worker do not grow with a batch. Counted, they would keep batches at one.
         took_s = None if done.took_s is None else max(0.0, done.took_s - done.waited_s)
-        fresh = self._scheduler.on_done(done.lease, done.start, done.stop, took_s)
+        if done.returned:
+            scheduler.on_returned(done.lease, done.stop, took_s or 0.0)
+        self._note_times(job, lease, done)
+        size = 0 if done.results is None else size_of(done.results)
+        fresh = scheduler.on_done(done.lease, done.start, done.stop, took_s, size)
         if fresh:
             worker = lease.worker.name if done.kept else ""
-            parts = (done.start, done.stop, fresh, done.results, done.kept, worker)
+            parts = (done.start, done.stop, fresh, done.results, done.kept, worker, job.code)
             self._keep(job, StoredResults(*parts))
         if done.error is not None:
             self._fail(job, done.error, done.stop, lease.worker.name)
         elif lease.is_copied or lease.is_copy:
-            self._workers.cancel(self._scheduler.superfluous(job.opened.id))
+            self._workers.cancel(scheduler.superfluous(job.opened.id))
+        if job.failure is not None:
+            self._check_done(job)
+
+    def on_returned(self, returned: TasksReturned) -> None:
+        """Share the rest of a slow batch among all workers."""
+        self._scheduler.on_returned(returned.lease, returned.start, returned.ran_s)
+
+    def on_logged(self, logged: BatchLogged) -> None:
+        """Keep lines of a batch that still runs."""
+        lease = self._scheduler.leases.get(logged.lease)
+        if lease is not None:
+            self.jobs[lease.job.plan.id].add_log(lease.worker.name, logged.log)
 
     def _note_times(self, job: RunningJob, lease: Lease, done: BatchDone) -> None:
         times, worker = job.times, lease.worker.name
         assert times is not None  # a batch was sent
         if done.log:
-            times.add_log(worker, done.log)
+            job.add_log(worker, done.log)
         if done.took_s is not None:
             tasks = lease.span[1] - lease.span[0]
             times.note_batch(worker, tasks, self._clock() - lease.began, done.took_s)
@@ -346,12 +431,21 @@ class JobRunner:
             if error is not None:
                 self._fail(job, described(error), results.start, "")
                 return
-            message = results.for_client(job.opened.id, self._scheduler.wanted(job.opened.id))
-            for follower in job.followers:
-                self._tell(follower, message)
+            tasks = job.tasks
+            assert tasks is not None
+            wanted = 0 if job.input.total is not None else self._scheduler.wanted(tasks)
+            job.slots = tasks.work.slots
+            try:
+                for follower in job.followers:
+                    self._tell(follower, results.for_client(job.opened.id, wanted, job.slots))
+            except CodecError as unsendable:  # too large for a client of an older release
+                self._end(job, JobEnded(job.opened.id, "failed", 0, described(unsendable)))
+                return
+            if job.client is not None and not self._has_room(job.client):
+                self._scheduler.pause(job.client)
             for span in results.fresh:
                 job.told += span[1] - span[0]
-                job.input.drop(*span, self._scheduler.jobs[job.opened.id].done)
+                job.input.drop(*span, tasks.done)
             self._check_done(job)
 
         if job.opened.durable:
@@ -373,11 +467,22 @@ class JobRunner:
 
     def _check_done(self, job: RunningJob) -> None:
         total = job.input.total
-        if total is not None and job.told >= total:
+        if job.failure is not None:
+            if job.tasks is None or not job.tasks.has_tasks:
+                self._end(job, job.failure)
+        elif total is not None and job.told >= total:
             self._end(job, JobEnded(job.opened.id, "done", total))
 
     def _fail(self, job: RunningJob, error: list[Any], task: int | None, worker: str) -> None:
-        self._end(job, JobEnded(job.opened.id, "failed", 0, error, task, worker))
+        """Fail a job. An ordered map finishes the tasks before the failed one, as `map` does."""
+        ended = JobEnded(job.opened.id, "failed", 0, error, task, worker)
+        if task is None or not job.opened.ordered or self.jobs.get(job.opened.id) is not job:
+            self._end(job, ended)
+            return
+        if job.failure is None or task < (job.failure.task or 0):
+            job.failure = ended
+        self._workers.cancel(self._scheduler.end_at(job.opened.id, task))
+        self._check_done(job)
 
     def _end(self, job: RunningJob, ended: JobEnded) -> None:
         """End a job, once. Its leases are cancelled."""
@@ -385,24 +490,23 @@ class JobRunner:
             return
         trace = self.reports.trace(job) if job.opened.durable else None
         del self.jobs[job.opened.id]
-        self._watch.remove(job)
-        self._workers.cancel(self._scheduler.remove_job(job.opened.id))
+        self._unschedule(job)
 
         def told(error: BaseException | None) -> None:
             if isinstance(error, JobNotKept):
                 return  # the next coordinator that leads says how the job ends
-            stored = self._store.table.jobs.get(job.opened.id)
-            if self._ending.pop(job.opened.id, None) and stored and not error:
-                self._retention.add(stored)
+            if self._ending.pop(job.opened.id, None) and not error:
+                stored = self._store.table.jobs.end_of(job.opened.id)
+                if stored is not None:
+                    self._retention.add(job.opened.id, *stored)
             for follower in job.followers:
                 self._tell(follower, ended)
 
         if job.opened.durable and job.client is None:
-            log = None if job.times is None else list(job.times.log)
+            log, logged = (None, 0) if job.log is None else (list(job.log.lines), job.log.count)
             end = (job.opened.id, ended.status, ended.error, self._wall(), trace, log)
-            place = (ended.task, ended.worker)
             self._ending[job.opened.id] = job
-            self._store.commit(JobFinished(*end, *place), told)
+            self._store.commit(JobFinished(*end, ended.task, ended.worker, logged), told)
         else:
             told(None)
 
@@ -411,26 +515,39 @@ class JobRunner:
     def tick(self) -> None:
         """Look for what has taken too long. To be called several times a second."""
         now = self._clock()
-        for job_id, ended_at in self._retention.due(self._wall()):
-            stored = self._store.table.jobs.get(job_id)
-            if stored is not None and stored.finished_at == ended_at:  # else it ran again
-                self.kept.drop(stored)
-                self._store.commit(JobForgotten(job_id), lambda _error: None)
+        self._forget_ended()
+        for ref, name in self._workers.names.items():
+            self._scheduler.set_busy(name, busy=self._is_busy(ref))
+        for lease in self._scheduler.recall(now):
+            self._workers.send(lease.worker.name, RecallBatch(lease.number))
         for lease in self._scheduler.copy_stragglers(now):
             self._send(lease)
+        self._tell_slots()
         for job in self._watch.late(now):
-            flow = job.opened.flow, job.opened.version
             text = job.opened.overdue()
-            if not self._scheduler.has_workers(flow):
-                text += f"; {self._workers.no_workers(*flow)}"
+            if job.tasks is not None and not job.tasks.work.whole.workers:
+                text += f"; {self._workers.no_workers(job.needs)}"
             self._fail(job, described(JobTimeout(text)), None, "")
         for job in self._watch.starved(now, self._workers.patience_s):
-            self._fail(
-                job,
-                described(self._workers.no_workers(job.opened.flow, job.opened.version)),
-                None,
-                "",
-            )
+            self._fail(job, described(self._workers.no_workers(job.needs)), None, "")
+
+    def _forget_ended(self) -> None:
+        jobs = self._store.table.jobs
+        for job_id, ended_at in self._retention.due(self._wall()):
+            end = jobs.end_of(job_id)
+            if end is not None and end[0] == ended_at:  # else it ran again
+                if (stored := jobs.changeable(job_id)) is not None:
+                    self.kept.drop(stored)
+                self._store.commit(JobForgotten(job_id), lambda _error: None)
+
+    def _tell_slots(self) -> None:
+        """Tell the clients of maps when their workers change, as they read ahead by the slots."""
+        for job in self._streamed.values():
+            assert job.tasks is not None
+            assert job.client is not None
+            if job.slots != job.tasks.work.slots:
+                job.slots = job.tasks.work.slots
+                self._tell(job.client, JobOpened(job.opened.id, slots=job.slots))
 
 
 def described(error: BaseException) -> list[Any]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Any
 
 from holon_actors.actors import message
+from holon_actors.distributed.coordinator.stored_jobs import StoredJob, StoredJobs, StoredResults
 from holon_actors.distributed.messages import AddInput, OpenJob, Results
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import JobTrace, LogLine
@@ -25,23 +26,6 @@ __all__ = [
     "TasksBegun",
     "TasksDone",
 ]
-
-
-@message(name="holon.work.StoredResults")
-class StoredResults:
-    """Results of tasks in a row, of which the ranges in `fresh` count."""
-
-    start: int
-    stop: int
-    fresh: list[tuple[int, int]]
-    results: Packed | None
-    kept: str = ""  # the key, if they are at a worker
-    worker: str = ""
-
-    def for_client(self, job: str, wanted: int = 0) -> Results:
-        """Return the message that tells a client these results."""
-        span = self.start, self.stop
-        return Results(job, *span, self.fresh, self.results, wanted, bool(self.kept))
 
 
 @message(name="holon.work.JobAccepted")
@@ -82,6 +66,7 @@ class JobFinished:
     log: list[LogLine] | None = None
     task: int | None = None  # whose error it is
     worker: str = ""
+    logged: int = 0
 
 
 @message(name="holon.work.Change")
@@ -109,51 +94,6 @@ class ResultsLost:
     worker: str
 
 
-@dataclass(slots=True)
-class StoredJob:
-    """A durable job."""
-
-    opened: OpenJob
-    input: list[AddInput]
-    accepted_at: float
-    total: int
-    done: Spans = field(default_factory=Spans)
-    results: list[StoredResults] = field(default_factory=list)
-    status: str = "running"
-    error: list[Any] | None = None
-    finished_at: float | None = None
-    trace: JobTrace | None = None
-    log: list[LogLine] = field(default_factory=list)
-    begun: list[Span] = field(default_factory=list)  # of tasks that may run once only
-    task: int | None = None  # whose error it is
-    worker: str = ""
-
-    def unknown_tasks(self) -> list[int]:
-        """Return tasks that may run once only, and may have run: the first of each span."""
-        return [span[0] for each in self.begun for span in self.done.missing(*each)]
-
-    def copy(self) -> StoredJob:
-        """Return the job as it is now. What it holds is never changed, but for its sets."""
-        done, results, begun = Spans(self.done), list(self.results), list(self.begun)
-        return replace(self, done=done, results=results, begun=begun)
-
-    def parts(self) -> list[Any]:
-        """Return the job as plain values and messages."""
-        return [
-            *(self.opened, self.input, self.accepted_at, self.total, list(self.done)),
-            *(self.results, self.status, self.error, self.finished_at),
-            *(self.trace, self.log, self.begun, self.task, self.worker),
-        ]
-
-    @classmethod
-    def from_parts(cls, parts: list[Any]) -> StoredJob:
-        """Return the job that `parts` was made of. Those of other releases may have more of them
-        or fewer.
-        """
-        opened, pieces, at, total, done, *others = parts[: len(fields(cls))]
-        return cls(opened, pieces, at, total, Spans(done), *others)
-
-
 class JobTable:
     """Jobs by id.
 
@@ -161,7 +101,7 @@ class JobTable:
     """
 
     def __init__(self) -> None:
-        self.jobs: dict[str, StoredJob] = {}
+        self.jobs = StoredJobs()
         self.epoch = 0
 
     def apply(self, change: Change) -> bool:
@@ -174,30 +114,34 @@ class JobTable:
 
     def _apply(self, change: Any) -> None:
         """Take in a change. Changes of jobs that are not there, or have ended, do nothing."""
+        jobs = self.jobs
         match change:
             case JobAccepted(job=opened, input=pieces, at=at):
-                total = max((piece.stop for piece in pieces), default=0)
-                self.jobs.setdefault(opened.id, StoredJob(opened, pieces, at, total))
-            case TasksBegun(job=job_id, start=start, stop=stop):
-                if job_id in self.jobs:
-                    self.jobs[job_id].begun.append((start, stop))
+                if opened.id not in jobs:
+                    total = max((piece.stop for piece in pieces), default=0)
+                    jobs[opened.id] = StoredJob(opened, pieces, at, total)
             case TasksDone(job=job_id, results=results):
-                self._add_results(self.jobs.get(job_id), results)
-            case ResultsLost(job=job_id, worker=worker):
-                self._lose_results(self.jobs.get(job_id), worker)
+                self._add_results(jobs.changeable(job_id), results)
             case JobFinished():
                 self._finish(change)
+            case TasksBegun(job=job_id, start=start, stop=stop):
+                if (job := jobs.changeable(job_id)) is not None:
+                    job.begun.append((start, stop))
+            case ResultsLost(job=job_id, worker=worker):
+                self._lose_results(jobs.changeable(job_id), worker)
             case JobForgotten(job=job_id):
-                self.jobs.pop(job_id, None)
+                if job_id in jobs:
+                    del jobs[job_id]
 
     def _finish(self, end: JobFinished) -> None:
-        job = self.jobs.get(end.job)
+        job = self.jobs.changeable(end.job)
         if job is not None and job.status == "running":
             job.status, job.error, job.finished_at = end.status, end.error, end.at
-            job.trace, job.log = end.trace, end.log or []
+            job.trace, job.log, job.logged = end.trace, end.log or [], end.logged
             job.task, job.worker = end.task, end.worker
             if not any(each.kept for each in job.results):
                 job.input = []
+            self.jobs.note_finished(end.job)
 
     @staticmethod
     def _lose_results(job: StoredJob | None, worker: str) -> None:
@@ -219,4 +163,4 @@ class JobTable:
             return
         fresh = [span for each in results.fresh for span in job.done.add(*each)]
         if fresh:
-            job.results.append(replace(results, fresh=fresh))
+            job.results.append(results if fresh == results.fresh else replace(results, fresh=fresh))

@@ -1,4 +1,4 @@
-"""Where the time of a running job goes, and what its tasks log."""
+"""Where the time of a running job goes."""
 
 from __future__ import annotations
 
@@ -7,9 +7,7 @@ from collections.abc import Iterable
 
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 
-__all__ = ["LOG_LINES", "JobTimes"]
-
-LOG_LINES = 200  # that are kept of a job, the last ones
+__all__ = ["JobTimes"]
 
 
 class JobTimes:
@@ -17,11 +15,10 @@ class JobTimes:
     take no room.
     """
 
-    __slots__ = ("_shares", "_transfer_s", "began_at", "log", "retries")
+    __slots__ = ("_shares", "_transfer_s", "began_at", "retries")
 
     def __init__(self, now: float) -> None:
         self.began_at = now
-        self.log: deque[LogLine] = deque(maxlen=LOG_LINES)
         self.retries = 0  # tasks that were lost with a worker
         self._transfer_s = 0.0
         self._shares: dict[str, tuple[int, float]] = {}  # by worker: tasks, and seconds
@@ -33,12 +30,6 @@ class JobTimes:
         self._transfer_s += max(0.0, held_s - took_s)
         known, seconds = self._shares.get(worker, (0, 0.0))
         self._shares[worker] = known + tasks, seconds + took_s
-
-    def add_log(self, worker: str, lines: Iterable[LogLine]) -> None:
-        """Keep lines of a worker."""
-        self.log.extend(
-            LogLine(line.at, line.level, line.logger, line.text, worker) for line in lines
-        )
 
     def trace(self, opened_at: float) -> JobTrace:
         """Return the sums."""

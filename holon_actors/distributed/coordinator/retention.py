@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator
 
-from holon_actors.distributed.coordinator.job_table import StoredJob
+from holon_actors.distributed.coordinator.stored_jobs import StoredJobs
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.scheduling import SchedulingSettings
 
@@ -18,19 +18,18 @@ class Retention:
     The last one is kept for its whole time, however large its results are.
     """
 
-    def __init__(self, settings: SchedulingSettings, jobs: Iterable[StoredJob]) -> None:
+    def __init__(self, settings: SchedulingSettings, jobs: StoredJobs) -> None:
         self._settings = settings
         self._ended: deque[tuple[float, str, int]] = deque()  # when, id, and size in bytes
         self._bytes = 0
-        ended = [job for job in jobs if job.finished_at is not None]
-        for job in sorted(ended, key=lambda job: job.finished_at or 0.0):
-            self.add(job)
+        ends = {job_id: end for job_id in jobs if (end := jobs.end_of(job_id)) is not None}
+        for job_id in sorted(ends, key=lambda job_id: ends[job_id][0]):
+            self.add(job_id, *ends[job_id])
 
-    def add(self, job: StoredJob) -> None:
-        """Take in that a job has ended."""
-        size = sum(size_of(each.results) for each in job.results if each.results is not None)
+    def add(self, job_id: str, at: float, size: int) -> None:
+        """Take in that a job has ended, with results of so many bytes."""
         self._bytes += size
-        self._ended.append((job.finished_at or 0.0, job.opened.id, size))
+        self._ended.append((at, job_id, size))
 
     def due(self, now: float) -> Iterator[tuple[str, float]]:
         """Remove and yield the jobs to forget, with their ends. Times are in seconds since 1970."""

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from holon_actors.actors import ActorRef
+from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.errors import NoWorkers
 from holon_actors.distributed.messages import CancelBatch, WorkerReady
-from holon_actors.distributed.scheduling import Lease, Scheduler
+from holon_actors.distributed.scheduling import FlowKey, Lease, Needs, Offer, Scheduler
+from holon_actors.distributed.scheduling.worker import WorkerLoad
 
 __all__ = ["WorkerRegistry"]
 
 Ref = ActorRef[Any]
-_PATIENCE_S = 30.0  # without any worker
-_LACKING_S = 3.0  # with workers, of which none has the flow
+_PATIENCE_S = 30.0  # without any worker, or while the job's workers may be restarting
+_RESTART_S = 300.0  # the latter for a submitted job, for which nobody has to wait
+_LACKING_S = 3.0  # with workers, of which none has had the flow
+_GONE_MAX = 256
 
 
 class WorkerRegistry:
@@ -26,36 +31,48 @@ class WorkerRegistry:
         clock: Callable[[], float],
         tell: Callable[[Ref, Any], None],
         unreachable: Mapping[str, str],
+        wait_for_workers_s: float | None = None,
     ) -> None:
         self._scheduler = scheduler
         self._clock = clock
         self._tell = tell
         self._unreachable = unreachable  # addresses of workers, with the reason
-        self._names: dict[Ref, str] = {}
+        self._wait_s = wait_for_workers_s
+        self.names: dict[Ref, str] = {}
         self._refs: dict[str, Ref] = {}
+        self._lacking: dict[str, dict[str, list[str]]] = {}  # labels, by worker and flow
+        self._gone: deque[tuple[float, WorkerLoad]] = deque(maxlen=_GONE_MAX)
 
     def add(self, ref: Ref, ready: WorkerReady) -> None:
-        """Let a worker get tasks. One that is known has other flows now."""
+        """Let a worker get tasks. One that is known has changed."""
+        name = self.names.get(ref)
+        if name is None:
+            name = ready.name if ready.name not in self._refs else f"{ready.name} at {ref.address}"
+            self.names[ref] = name
+            self._refs[name] = ref
         flows = {(flow, version): bool(again) for flow, version, again in ready.flows}
-        if ref in self._names:
-            self._scheduler.change_flows(self._names[ref], flows, self._clock())
-            return
-        name = ready.name if ready.name not in self._refs else f"{ready.name} at {ref.address}"
-        self._names[ref] = name
-        self._refs[name] = ref
-        self._scheduler.add_worker(name, ready.slots, flows, self._clock())
+        labels, facts = frozenset(ready.labels or ()), ready.code or ()
+        code = {(each.name, each.version): each.code for each in facts}
+        self._lacking[name] = {
+            each.name: each.requires
+            for each in facts
+            if each.requires and (each.name, each.version) not in flows
+        }
+        offer = Offer(labels, code, ready.ahead, ready.protocol >= 1)
+        self._scheduler.add_worker(name, ready.slots, flows, self._clock(), offer)
 
     def remove(self, ref: Ref) -> str | None:
         """Remove a worker that has ended. Returns its name, or None if it is not known."""
-        name = self._names.pop(ref, None)
+        name = self.names.pop(ref, None)
         if name is not None:
-            del self._refs[name]
+            del self._refs[name], self._lacking[name]
+            self._gone.append((self._clock(), self._scheduler.workers[name]))
         return name
 
     def drain(self, ref: Ref) -> None:
         """Send a worker no more tasks."""
-        if ref in self._names:
-            self._scheduler.drain_worker(self._names[ref])
+        if ref in self.names:
+            self._scheduler.drain_worker(self.names[ref])
 
     def send(self, name: str, message: Any) -> bool:
         """Send a message to a worker. Returns False if it is not there."""
@@ -69,23 +86,49 @@ class WorkerRegistry:
         for lease in leases:
             self.send(lease.worker.name, CancelBatch(lease.number))
 
-    @property
-    def patience_s(self) -> float:
-        """How long jobs wait for a worker that has their flow."""
+    def patience_s(self, job: RunningJob) -> float:
+        """Return how long a job waits for a worker that can run it."""
+        for given in (job.opened.wait_for_workers_s, self._wait_s):
+            if given is not None:
+                return given
+        if job.submitter is None:  # another coordinator has accepted it
+            return _RESTART_S
+        since = min(job.opened_at, self._clock()) - _RESTART_S
+        if any(at > since and worker.serves(job.needs) for at, worker in self._gone):
+            return _RESTART_S if job.opened.durable else _PATIENCE_S
         return _LACKING_S if self._refs else _PATIENCE_S
 
-    def no_workers(self, flow: str, version: str | None) -> NoWorkers:
+    def no_workers(self, needs: Needs) -> NoWorkers:
         """Return the error of a job that has waited so long."""
         there = ", ".join(sorted(self._refs)) or "none"
-        wanted = "" if version is None else f" in version {version}"
-        text = f"no worker serves flow {flow!r}{wanted}; workers: {there}"
-        others = self._versions(flow)
+        text = f"{self._lack(needs)}; workers: {there}"
+        others = sorted({v for flow in needs.flows for v in self._versions(flow)})
         if others:
             text += f"; versions there: {', '.join(others)}"
         for url, reason in self._unreachable.items():
             text += f"; {url}: {reason}"
         return NoWorkers(text)
 
-    def _versions(self, flow: str) -> list[str]:
+    def _lack(self, needs: Needs) -> str:
+        """Return what no worker has."""
+        workers = self._scheduler.workers.values()
+        labels = set(needs.labels)
+        for by_flow in self._lacking.values():
+            labels.update(label for name, _ in needs.flows for label in by_flow.get(name, ()))
+        what = f"flow {needs.flow[0]!r}"
+        if labels and not any(labels <= worker.offer.labels for worker in workers):
+            named = ", ".join(map(repr, sorted(labels)))
+            noun = "label" if len(labels) == 1 else "labels"
+            return f"no worker has the {noun} {named}, which {what} requires"
+        for name, version in needs.flows:
+            if not any(worker.has_flow((name, version)) for worker in workers):
+                wanted = "" if version is None else f" in version {version}"
+                within = f", which is part of {needs.flow[0]}" if needs.leaves else ""
+                return f"no worker serves flow {name!r}{wanted}{within}"
+        if needs.leaves and not any(worker.offer.is_current for worker in workers):
+            return f"no worker can build {what}, as they all run an older release of Holon"
+        return f"no single worker has all flows and labels that {what} needs"
+
+    def _versions(self, flow: FlowKey) -> list[str]:
         known = (key for worker in self._scheduler.workers.values() for key in worker.flows)
-        return sorted({version for name, version in known if name == flow and version})
+        return [version for name, version in known if name == flow[0] and version]

@@ -1,7 +1,8 @@
 """Decides which worker gets which tasks. Pure: no clock, no network, no input of any task."""
 
-from holon_actors.distributed.scheduling.job_tasks import FlowKey, JobPlan
+from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
 from holon_actors.distributed.scheduling.lease import Lease
+from holon_actors.distributed.scheduling.needs import FlowKey, Needs, Offer
 from holon_actors.distributed.scheduling.scheduler import Lost, Scheduler
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import Span, Spans
@@ -9,8 +10,11 @@ from holon_actors.distributed.scheduling.spans import Span, Spans
 __all__ = [
     "FlowKey",
     "JobPlan",
+    "JobTasks",
     "Lease",
     "Lost",
+    "Needs",
+    "Offer",
     "Scheduler",
     "SchedulingSettings",
     "Span",

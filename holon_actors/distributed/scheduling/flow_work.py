@@ -1,69 +1,155 @@
-"""The jobs and the workers of one flow."""
+"""Jobs that wait for the same workers."""
 
 from __future__ import annotations
 
 from bisect import insort
 from collections import deque
 
-from holon_actors.distributed.scheduling.job_tasks import JobTasks
+from holon_actors.distributed.scheduling.job_tasks import JobTasks, Rank
+from holon_actors.distributed.scheduling.needs import Needs
 from holon_actors.distributed.scheduling.worker import WorkerLoad
+from holon_actors.mesh.balancing import BalancerSettings, Endpoint
 from holon_actors.mesh.balancing.hash_ring import HashRing
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.pool import Pool
 
 __all__ = ["FlowWork"]
 
+_MEMBER_SETTINGS = BalancerSettings()
+_PACE_WEIGHT = 0.3  # of the last batch
+
 
 class FlowWork:
     """Jobs that wait for workers, and the workers that can do them.
 
-    Jobs with the same priority take turns, one batch each.
+    Jobs with the same rank take turns, one batch each. Each `Needs` has one of these with all its
+    workers. Others have it as their `whole`, and only the workers with one `code`, or `only` one.
     """
 
-    __slots__ = ("_lines", "_priorities", "pool", "ring", "slots", "workers")
+    __slots__ = (
+        *(
+            "_lines",
+            "_ranks",
+            "_ring",
+            "code",
+            "codes",
+            "has_keys",
+            "jobs",
+            "load",
+            "needs",
+            "only",
+        ),
+        *("pace_s", "parts", "pool", "slots", "turn", "used_at", "versions", "whole", "workers"),
+    )
 
-    def __init__(self) -> None:
+    def __init__(
+        self,
+        needs: Needs,
+        whole: FlowWork | None = None,
+        code: str | None = None,
+        only: str | None = None,
+    ) -> None:
+        self.needs = needs
+        self.whole = whole or self
+        self.code = code
+        self.only = only
         self.pool = Pool((0, 0))  # of the workers that have room
-        self.ring = HashRing()
         self.workers: dict[str, WorkerLoad] = {}
+        self.codes: dict[str, str] = {}  # by worker
+        self.versions: set[str] = set()  # the codes of the workers that take tasks
         self.slots = 0  # of all workers
-        self._lines: dict[int, deque[JobTasks]] = {}  # by priority
-        self._priorities: list[int] = []  # the lowest first
+        self.turn = 0  # when it was served last, or began to wait
+        self.has_keys = False  # jobs with a key wait here, until there is a worker for them
+        self._ring: HashRing | None = None
+        self._lines: dict[Rank, deque[JobTasks]] = {}
+        self._ranks: list[Rank] = []  # the lowest first
+        # Of the whole only:
+        self.parts: dict[tuple[str | None, str | None], FlowWork] = {}
+        self.jobs = 0
+        self.used_at = 0.0
+        self.load = 0  # the weights of all leases
+        self.pace_s: float | None = None  # of one task, whatever its job
 
-    def add_worker(self, worker: WorkerLoad, member: Member) -> None:
-        """Let a worker take tasks of this flow."""
-        self.workers[worker.name] = worker
-        self.slots += worker.slots
-        self.ring.add(member)
+    # --- workers ---
 
-    def remove_worker(self, worker: WorkerLoad, member: Member) -> None:
+    def consider(self, worker: WorkerLoad, now: float) -> None:
+        """Let a worker take these jobs if it can, and no longer if it has changed so that it
+        cannot.
+        """
+        code = worker.code_of(self.needs)
+        fits = self.code in (None, code) and self.only in (None, worker.name)
+        if not (fits and worker.serves(self.needs)):
+            self.remove(worker)
+            return
+        if self not in worker.members:
+            member = Member(Endpoint(worker.name, ""), self.pool, _MEMBER_SETTINGS, now, new=False)
+            worker.members[self] = member
+            self.workers[worker.name] = worker
+            if self._ring is not None:
+                self._ring.add(member)
+        self.codes[worker.name] = code
+
+    def remove(self, worker: WorkerLoad) -> None:
         """Let a worker take no more."""
-        if self.workers.pop(worker.name, None) is not None:
-            self.slots -= worker.slots
-            self.ring.remove(member)
+        member = worker.members.pop(self, None)
+        if member is not None:
+            del self.workers[worker.name], self.codes[worker.name]
             self.pool.leave_out(member)
+            if self._ring is not None:
+                self._ring.remove(member)
+
+    def recount(self) -> None:
+        """Sum up the workers, after some have changed."""
+        workers = self.workers.values()
+        self.slots = sum(worker.slots for worker in workers)
+        self.versions = {self.codes[worker.name] for worker in workers if not worker.draining}
+
+    @property
+    def ring(self) -> HashRing:
+        """The workers by hash. Made at first use, as most jobs have no key."""
+        if self._ring is None:
+            self._ring = HashRing()
+            for worker in self.workers.values():
+                self._ring.add(worker.members[self])
+        return self._ring
+
+    def note_pace(self, pace_s: float) -> None:
+        """Learn how long a task takes. One slow task is enough to stop sending tasks ahead."""
+        known = self.pace_s
+        if known is None or pace_s > known:
+            self.pace_s = pace_s
+        else:
+            self.pace_s = known + _PACE_WEIGHT * (pace_s - known)
+
+    # --- jobs ---
 
     def put(self, job: JobTasks) -> None:
         """Let a job wait for its turn."""
-        priority = job.plan.priority
-        line = self._lines.get(priority)
+        rank = job.plan.rank
+        line = self._lines.get(rank)
         if line is None:
-            line = self._lines[priority] = deque()
-            insort(self._priorities, priority)
+            line = self._lines[rank] = deque()
+            insort(self._ranks, rank)
         line.append(job)
-        job.is_queued = True
+        if job.plan.hash_key is not None:
+            self.has_keys = True
 
-    def priority(self) -> int | None:
-        """Return the highest priority of the jobs that wait, or None if no job waits."""
-        return self._priorities[-1] if self._priorities else None
+    def rank(self) -> Rank | None:
+        """Return the highest rank of the jobs that wait, or None if no job waits."""
+        return self._ranks[-1] if self._ranks else None
 
     def next_job(self) -> JobTasks:
         """Remove and return the job whose turn it is. There must be one."""
-        priority = self._priorities[-1]
-        line = self._lines[priority]
+        rank = self._ranks[-1]
+        line = self._lines[rank]
         job = line.popleft()
-        job.is_queued = False
         if not line:
-            del self._lines[priority]
-            self._priorities.pop()
+            del self._lines[rank]
+            self._ranks.pop()
         return job
+
+    def take_all(self) -> list[JobTasks]:
+        """Remove and return all jobs that wait."""
+        jobs = [job for line in self._lines.values() for job in line]
+        self._lines, self._ranks, self.has_keys = {}, [], False
+        return jobs

@@ -6,19 +6,22 @@ task is an element, and a batch is the slice that one call of the flow gets.
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING
 
+from holon_actors.distributed.scheduling.needs import FlowKey
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
-from holon_actors.distributed.scheduling.spans import Span, Spans
+from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
 
 if TYPE_CHECKING:
+    from holon_actors.distributed.scheduling.flow_work import FlowWork
     from holon_actors.distributed.scheduling.lease import Lease
 
-__all__ = ["FlowKey", "JobPlan", "JobTasks"]
+__all__ = ["FlowKey", "JobPlan", "JobTasks", "Rank"]
 
-FlowKey = tuple[str, str | None]  # name and version
+Rank = tuple[int, int]  # priority and depth
 
 _FIRST_SLICES = 32  # for each slot, until it is known how long an element takes
 _SUSPECT_SHARE = 16  # of a batch, after a worker has died with it
@@ -26,7 +29,7 @@ _LAST_SHARE = 8  # of a usual batch: ever smaller ones would cost more than they
 _PACE_WEIGHT = 0.3  # of the last batch
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(kw_only=True, slots=True)  # not frozen, as one is made for each job
 class JobPlan:
     """What a scheduler needs to know of a job."""
 
@@ -38,37 +41,59 @@ class JobPlan:
     priority: int = 0  # higher ones go first
     hash_key: str | None = None
     task_bytes: int = 0  # of input, about
+    leaves: tuple[FlowKey, ...] = ()  # see `Needs`
+    labels: frozenset[str] = frozenset()
+    code: str | None = None  # the fingerprints that its client has
+    depth: int = 0  # of jobs whose tasks wait for it: deeper ones go first, so that those can end
+    reader: Hashable = None  # whoever gets its results
+
+    @property
+    def rank(self) -> Rank:
+        """Jobs with a higher one go first."""
+        return self.priority, self.depth
 
 
 class JobTasks:
     """The tasks of a job.
 
-    Invariant: a task waits, is suspect, is out on a lease or is done. Only a copy is out twice.
+    Invariant: a task before `end` waits, is suspect, is out on a lease or is done. Only a copy is
+    out twice.
     """
 
     __slots__ = (
-        *("deaths", "done", "is_queued", "leases", "pace_s", "piece", "plan", "retried"),
-        *("suspects", "task_bytes", "waiting"),
+        *("code", "deaths", "done", "end", "is_queued", "is_unusual", "leases", "pace_s", "piece"),
+        *("plan", "retried", "suspects", "task_bytes", "waiting", "work"),
     )
 
-    def __init__(self, plan: JobPlan) -> None:
+    def __init__(self, plan: JobPlan, work: FlowWork) -> None:
         self.plan = plan
-        self.task_bytes = plan.task_bytes  # the most that was seen
+        self.work = work  # the workers that may run it
+        self.code: str | None = None  # the fingerprints of the last worker that had tasks
+        self.task_bytes = plan.task_bytes  # of an input or a result, the most that was seen
         self.piece = 1  # of a partition: tasks whose input travels together
-        self.waiting = Spans(((0, plan.count),) if plan.count else ())
+        self.waiting = Spans.of(0, plan.count) if plan.count else Spans()
         self.suspects = Spans()  # have to run alone, as the next death is the last
         self.done = Spans()
-        self.is_queued = False  # in the line of its flow
+        self.end = ENDLESS  # tasks from here on are not needed
+        self.is_queued = False  # in a line
+        self.is_unusual = False  # it may take longer than other jobs of its flow
         self.leases: dict[int, Lease] = {}
         self.pace_s: float | None = None  # of a worker for one task
         self.retried = 0
         self.deaths = Deaths()
 
+    @property
+    def has_tasks(self) -> bool:
+        """Whether any tasks wait or run."""
+        return bool(self.waiting.count or self.suspects.count or self.leases)
+
     def take(self, slots: int, settings: SchedulingSettings) -> Span:
         """Remove a batch from those that wait. `slots` is the number of calls that all workers
         together run at a time.
         """
-        start, stop = self.waiting.take(self._size(slots, settings))
+        if self.waiting.count == 1:
+            return self.waiting.take(1)
+        start, stop = self.waiting.take(self._size(max(1, slots), settings))
         if stop - start >= self.piece > 1:
             whole = stop - stop % self.piece
             self.waiting.add(whole, stop)
@@ -131,7 +156,7 @@ class JobTasks:
         workers, and are not tried again.
         """
         poison = []
-        for missing in self.done.missing(start, stop):
+        for missing in self.done.missing(start, min(stop, self.end)):
             for span, deaths in self.deaths.parts(*missing):
                 if deaths < threshold - 1:
                     self.waiting.add(*span)
@@ -174,7 +199,7 @@ class Deaths:
 
     def at(self, task: int) -> tuple[int, int]:
         """Return the count of a task, and the next task that may have another one."""
-        _, end = no_deaths = 0, 2**63
+        _, end = no_deaths = 0, ENDLESS
         for count, known in enumerate(self._above):
             is_in, until = known.run_at(task)
             end = min(end, until)

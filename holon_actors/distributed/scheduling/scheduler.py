@@ -7,22 +7,27 @@ late, and are dropped.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, islice
+from math import ceil
 
 from holon_actors.distributed.scheduling.flow_work import FlowWork
-from holon_actors.distributed.scheduling.job_tasks import FlowKey, JobPlan, JobTasks
-from holon_actors.distributed.scheduling.lease import Lease
+from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
+from holon_actors.distributed.scheduling.lease import QUICK_S, SLOT, Lease, weight_of
+from holon_actors.distributed.scheduling.needs import FlowKey, Needs, Offer
+from holon_actors.distributed.scheduling.placement import Placement
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
-from holon_actors.distributed.scheduling.spans import Span
+from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
 from holon_actors.distributed.scheduling.worker import WorkerLoad
-from holon_actors.mesh.balancing import BalancerSettings, Endpoint
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Lost", "Scheduler"]
+
+_BYTES_PER_S = 250e6  # a large value counts as work, so that few of them are in flight
+_NO_OFFER = Offer()
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +43,9 @@ class Lost:
 class Scheduler:
     """Spreads the tasks of jobs over workers.
 
-    Invariant: a job is in the line of its flow just when it has tasks that wait.
+    Of the flows that wait with the same priority, the one that has the fewest slots goes first.
+
+    Invariant: a job that has tasks that wait is in the line of its work, or is paused.
     """
 
     def __init__(
@@ -54,48 +61,66 @@ class Scheduler:
         self._settings = settings or SchedulingSettings()
         self._by_key = strategy == "consistent-hash"
         self._choose = STRATEGIES[strategy]()
-        self._member_settings = BalancerSettings()
         self._rng = rng
         self._numbers = lease_numbers or count(1)
         self.jobs: dict[str, JobTasks] = {}
         self.workers: dict[str, WorkerLoad] = {}
         self.leases: dict[int, Lease] = {}
-        self._flows: dict[FlowKey, FlowWork] = {}
+        self.paused: dict[Hashable, list[JobTasks]] = {}  # by the reader that is behind
+        self._placement = Placement(self.workers)
+        self._waiting: dict[FlowWork, None] = {}  # with jobs in a line
+        self._turns = count(1)
+        self._workers_changed = False  # jobs may belong in other lines
         self._resting: dict[str, float] = {}  # workers that have refused, and until when
         self._suspicious: dict[str, JobTasks] = {}  # with tasks that have to run alone
 
     # --- workers ---
 
-    def add_worker(self, name: str, slots: int, flows: Mapping[FlowKey, bool], now: float) -> None:
-        """Send tasks to a worker from now on. It must not be known."""
-        worker = self.workers[name] = WorkerLoad(name, slots, flows)
-        for key, work in self._flows.items():
-            if worker.serves(key):
-                self._add_member(worker, key, work, now)
+    def add_worker(
+        self,
+        name: str,
+        slots: int,
+        flows: Mapping[FlowKey, bool],
+        now: float,
+        offer: Offer = _NO_OFFER,
+    ) -> None:
+        """Send tasks to a worker from now on. One that is known has changed, and finishes what it
+        has.
+        """
+        worker = self.workers.get(name)
+        if worker is None:
+            worker = self.workers[name] = WorkerLoad(name, slots, flows, offer)
+        else:
+            worker.change(slots, flows, offer)
+        self._reconsider(worker, now)
 
-    def change_flows(self, name: str, flows: Mapping[FlowKey, bool], now: float) -> None:
-        """Take in that a worker serves other flows than before. It finishes what it has."""
-        worker = self.workers[name]
-        worker.change_flows(flows)
-        for key, work in self._flows.items():
-            if not worker.serves(key) and key in worker.members:
-                work.remove_worker(worker, worker.members.pop(key))
-            elif worker.serves(key) and key not in worker.members:
-                self._add_member(worker, key, work, now)
-
-    def _add_member(self, worker: WorkerLoad, key: FlowKey, work: FlowWork, now: float) -> None:
-        endpoint = Endpoint(worker.name, "")
-        member = Member(endpoint, work.pool, self._member_settings, now, new=False)
-        worker.members[key] = member
-        work.add_worker(worker, member)
-        worker.update()
+    def _reconsider(self, worker: WorkerLoad, now: float = 0.0) -> None:
+        self._placement.reconsider(worker, now)
+        self._workers_changed = True
 
     def drain_worker(self, name: str) -> None:
         """Send no more tasks to a worker. It finishes those that it has."""
         worker = self.workers.get(name)
-        if worker is not None:
+        if worker is not None and not worker.draining:
             worker.draining = True
+            self._reconsider(worker)
+
+    def set_busy(self, name: str, *, busy: bool) -> None:
+        """Take in that a worker does not respond, or does again. Meanwhile it keeps its tasks, and
+        gets no more.
+        """
+        worker = self.workers[name]
+        if worker.busy != busy:
+            worker.busy = busy
             worker.update()
+
+    def set_slots(self, name: str, blocked: int, waiting: int) -> None:
+        """Take in how many slots of a worker are in use without a lease, and how many leases have
+        none while they wait.
+        """
+        worker = self.workers[name]
+        worker.extra = waiting - blocked
+        worker.update()
 
     def lose_worker(self, name: str) -> list[Lost]:
         """Give the tasks of a dead worker to others. Returns those that nobody gets."""
@@ -103,8 +128,7 @@ class Scheduler:
         if worker is None:
             return []
         worker.draining = True  # it has no room any more
-        for key, member in worker.members.items():
-            self._flows[key].remove_worker(worker, member)
+        self._reconsider(worker)
         lost = []
         for lease in list(worker.leases.values()):
             self._end(lease)
@@ -136,41 +160,46 @@ class Scheduler:
 
     # --- jobs ---
 
-    def add_job(self, plan: JobPlan, now: float, done: Iterable[Span] = ()) -> None:
+    def add_job(self, plan: JobPlan, now: float, done: Iterable[Span] = ()) -> JobTasks:
         """Take in a job. `done` are tasks whose results are there already."""
-        job = self.jobs[plan.id] = JobTasks(plan)
+        whole = self._placement.whole(Needs(plan.flow, plan.leaves, plan.labels), now)
+        whole.jobs += 1
+        job = self.jobs[plan.id] = JobTasks(plan, whole)
         for span in done:
             job.done.add(*span)
             job.waiting.remove(*span)
-        self._work_of(plan.flow, now)
         self._queue(job)
+        return job
 
     def _queue(self, job: JobTasks) -> None:
         """Let a job wait for its turn, if it has tasks that wait."""
         if job.waiting.count and not job.is_queued:
-            self._flows[job.plan.flow].put(job)
+            job.is_queued = True
+            work = job.work = self._placement.work_of(job)
+            work.put(job)
+            if work not in self._waiting:
+                self._waiting[work] = None
+                work.turn = next(self._turns)
         if job.suspects.count:
             self._suspicious[job.plan.id] = job
 
-    def _work_of(self, key: FlowKey, now: float) -> FlowWork:
-        work = self._flows.get(key)
-        if work is None:
-            work = self._flows[key] = FlowWork()
-            for worker in self.workers.values():
-                if worker.serves(key):
-                    self._add_member(worker, key, work, now)
-        return work
+    def _queue_again(self, jobs: list[JobTasks]) -> None:
+        for job in jobs:
+            job.is_queued = False
+            self._queue(job)
 
-    def has_workers(self, flow: FlowKey) -> bool:
-        """Return whether a worker has a flow."""
-        work = self._flows.get(flow)
-        return work is not None and bool(work.workers)
-
-    def wanted(self, job_id: str) -> int:
+    def wanted(self, job: JobTasks) -> int:
         """Return how many tasks of a job should be at hand, so that no worker waits for input."""
-        job = self.jobs[job_id]
-        slots = self._flows[job.plan.flow].slots
-        return 3 * slots * job.usual_size(self._settings)
+        return 3 * job.work.slots * job.usual_size(self._settings)
+
+    def demand(self) -> dict[frozenset[str], int]:
+        """Return how many batches wait, by the labels that they need."""
+        found: dict[frozenset[str], int] = {}
+        for job in self.jobs.values():
+            batches = ceil(job.waiting.count / job.usual_size(self._settings)) + job.suspects.count
+            if batches:
+                found[job.plan.labels] = found.get(job.plan.labels, 0) + batches
+        return found
 
     def extend(self, job_id: str, start: int, stop: int, size: int = 0) -> None:
         """Add tasks to a job whose input comes little by little. `size` is that of their input."""
@@ -178,8 +207,28 @@ class Scheduler:
         job.task_bytes = max(job.task_bytes, size // (stop - start))
         if job.plan.partition:
             job.piece = max(job.piece, stop - start)
-        job.waiting.add(start, stop)
+        job.waiting.add(start, min(stop, job.end))
         self._queue(job)
+
+    def pause(self, reader: Hashable) -> None:
+        """Begin no tasks whose results go to a reader, until `resume`."""
+        self.paused.setdefault(reader, [])
+
+    def resume(self, reader: Hashable) -> None:
+        """Go on with the jobs of a reader that was paused."""
+        self._queue_again(self.paused.pop(reader))
+
+    def end_at(self, job_id: str, task: int) -> list[Lease]:
+        """Give up the tasks of a job from `task` on. Returns the leases that are to be
+        cancelled.
+        """
+        job = self.jobs[job_id]
+        job.end = task = min(job.end, task)
+        job.waiting.remove(task, ENDLESS)
+        job.suspects.remove(task, ENDLESS)
+        for lease in job.leases.values():
+            lease.left.remove(task, ENDLESS)
+        return self._ended([lease for lease in job.leases.values() if not lease.left.count])
 
     def remove_job(self, job_id: str) -> list[Lease]:
         """Forget a job that is done, failed or cancelled. Returns the leases that are to be
@@ -188,29 +237,51 @@ class Scheduler:
         job = self.jobs.pop(job_id, None)
         if job is None:
             return []
+        job.work.whole.jobs -= 1
         self._suspicious.pop(job_id, None)
-        job.waiting = type(job.waiting)()  # it may stand in a line still, and is passed over there
-        leases = list(job.leases.values())
-        for lease in leases:
-            self._end(lease)
-        return leases
+        if job.waiting.count:
+            job.waiting = Spans()  # it stands in a line still, and is passed over there
+        return self._ended(list(job.leases.values()))
 
     # --- tasks ---
 
     def assign(self, now: float) -> Iterator[Lease]:
         """Yield leases, as long as tasks wait and workers have room."""
+        if self._workers_changed:
+            self._place_again()
         if self._resting:
             self._wake(now)
         if self._suspicious:
             yield from self._assign_suspects(now)
-        while (work := self._next_work()) is not None:
+        while self._waiting and (work := self._next_work()) is not None:
             job = work.next_job()
+            if work.rank() is None:
+                del self._waiting[work]
+            if self.paused and job.plan.reader in self.paused:
+                self.paused[job.plan.reader].append(job)
+                continue
+            job.is_queued = False
             if not job.waiting.count:
                 continue  # it was removed
+            work.turn = next(self._turns)
             span = job.take(work.slots, self._settings)
             worker = self.workers[self._chosen(work, job, span, now).endpoint.instance]
+            lease = self._lease(job, worker, span, now)
             self._queue(job)
-            yield self._lease(job, worker, span, now)
+            yield lease
+
+    def _place_again(self) -> None:
+        """Move the jobs whose workers depend on their code or their key to the right lines."""
+        self._workers_changed = False
+        moved = [
+            work
+            for work in self._waiting
+            if work is not work.whole or len(work.versions) > 1 or work.has_keys
+        ]
+        jobs = [job for work in moved for job in work.take_all()]
+        for work in moved:
+            del self._waiting[work]
+        self._queue_again(jobs)
 
     def _wake(self, now: float) -> None:
         for name in [name for name, until in self._resting.items() if until <= now]:
@@ -221,19 +292,14 @@ class Scheduler:
                 worker.update()
 
     def _next_work(self) -> FlowWork | None:
-        best, highest = None, None
-        for work in self._flows.values():
-            priority = work.priority()
-            if priority is None or not work.pool.usable:
-                continue
-            if highest is None or priority > highest:
-                best, highest = work, priority
-        return best
+        ready = [work for work in self._waiting if work.pool.usable]
+        if len(ready) > 1:
+            return max(ready, key=lambda work: (work.rank(), -work.whole.load, -work.turn))
+        return ready[0] if ready else None
 
     def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> Member:
-        key = job.plan.hash_key
-        if self._by_key or key is not None:
-            for member in work.ring.walk(key or f"{job.plan.flow[0]}/{span[0]}"):
+        if self._by_key:
+            for member in work.ring.walk(f"{job.plan.flow[0]}/{span[0]}"):
                 if member.place >= 0:
                     return member
         return self._choose(work.pool, now, self._rng)
@@ -241,11 +307,17 @@ class Scheduler:
     def _lease(
         self, job: JobTasks, worker: WorkerLoad, span: Span, now: float, *, alone: bool = False
     ) -> Lease:
+        whole = job.work.whole
+        may_repeat = job.plan.repeatable and worker.may_repeat(whole.needs)
         slots = worker.slots if alone else 1
-        lease = Lease(next(self._numbers), job, worker, span, slots, now)
+        weight = slots * SLOT if alone else _weight(job, worker, span[1] - span[0], may_repeat)
+        lease = Lease(next(self._numbers), job, worker, span, slots, weight, now, may_repeat)
         self.leases[lease.number] = job.leases[lease.number] = lease
+        job.code = whole.codes[worker.name]
+        whole.load += weight
         worker.leases[lease.number] = lease
         worker.used += slots
+        worker.load += weight
         worker.reserved = alone
         worker.update()
         return lease
@@ -253,19 +325,26 @@ class Scheduler:
     def _end(self, lease: Lease) -> None:
         del self.leases[lease.number]
         lease.job.leases.pop(lease.number, None)
+        lease.job.work.whole.load -= lease.weight
         worker = lease.worker
         del worker.leases[lease.number]
         worker.used -= lease.slots
+        worker.load -= lease.weight
         if not worker.used:
             worker.reserved = False
         worker.update()
+
+    def _ended(self, leases: list[Lease]) -> list[Lease]:
+        for lease in leases:
+            self._end(lease)
+        return leases
 
     def _assign_suspects(self, now: float) -> Iterator[Lease]:
         """Run tasks alone that were at several dead workers, so that the next death tells which of
         them it was.
         """
         for job_id, job in list(self._suspicious.items()):
-            workers = self._flows[job.plan.flow].workers.values()
+            workers = self._placement.work_of(job).workers.values()
             for worker in workers:
                 if worker.is_idle() and job.suspects.count:
                     yield self._lease(job, worker, job.suspects.take(1), now, alone=True)
@@ -277,9 +356,12 @@ class Scheduler:
                     least.reserved = True
                     least.update()
 
-    def on_done(self, number: int, start: int, stop: int, took_s: float | None) -> list[Span]:
+    def on_done(
+        self, number: int, start: int, stop: int, took_s: float | None, size: int = 0
+    ) -> list[Span]:
         """Take in that a worker has done tasks. Returns those that nobody had done before.
         `took_s` tells how long the whole batch kept the worker busy, and comes with its last tasks.
+        `size` is that of the results.
         """
         lease = self.leases.get(number)
         if lease is None:
@@ -287,12 +369,33 @@ class Scheduler:
         job = lease.job
         lease.left.remove(start, stop)
         fresh = job.finish(start, stop, self._settings.poison_threshold)
+        task_bytes = size // max(1, stop - start)
+        job.task_bytes = max(job.task_bytes, task_bytes)
         self._queue(job)
         if took_s is not None:
-            job.note_pace(lease.span[1] - lease.span[0], took_s)
+            tasks = max(1, lease.span[1] - lease.span[0])
+            job.note_pace(tasks, took_s)
+            if not job.plan.partition:
+                job.work.whole.note_pace(took_s / tasks + task_bytes / _BYTES_PER_S)
         if not lease.left.count:
             self._end(lease)
         return fresh
+
+    def on_returned(self, number: int, start: int, ran_s: float) -> None:
+        """Take in that a worker gives back the tasks of a batch from `start` on, as those before
+        have run for `ran_s` already. Other workers can share them.
+        """
+        lease = self.leases.get(number)
+        if lease is None or not lease.span[0] < start < lease.span[1]:
+            return
+        job = lease.job
+        for span in lease.left.remove(start, ENDLESS):
+            job.put_back(*span, self._settings.poison_threshold)
+        lease.span = lease.span[0], start
+        job.pace_s = max(job.pace_s or 0.0, ran_s / (start - lease.span[0]))
+        self._queue(job)
+        if not lease.left.count:
+            self._end(lease)
 
     def on_refused(self, number: int, until: float = 0.0) -> None:
         """Take in that a worker has not begun the rest of a batch, and will not. It gets nothing
@@ -304,6 +407,7 @@ class Scheduler:
             self._resting[lease.worker.name] = until
             lease.worker.resting = True
             lease.worker.update()
+            lease.job.is_unusual = True
             for span in lease.left:
                 lease.job.put_back(*span, self._settings.poison_threshold)
             self._queue(lease.job)
@@ -313,14 +417,38 @@ class Scheduler:
         job = self.jobs.get(job_id)
         if job is None:
             return []
-        ended = [
-            lease
-            for lease in job.leases.values()
-            if not any(job.done.missing(*span) for span in lease.left)
-        ]
-        for lease in ended:
-            self._end(lease)
-        return ended
+        leases = job.leases.values()
+        return self._ended([x for x in leases if not any(job.done.missing(*s) for s in x.left)])
+
+    # --- time ---
+
+    def recall(self, now: float) -> list[Lease]:
+        """Return the leases to ask back, as they may wait at a worker for something that takes
+        long. The worker refuses those that have not begun. To be called several times a second.
+        """
+        self._placement.forget_unused(now)
+        idle = [worker for worker in self.workers.values() if worker.is_idle()]
+        recalled = []
+        for worker in self.workers.values():
+            oldest = next(iter(worker.leases.values()), None)
+            if oldest is None or now - oldest.began < QUICK_S:
+                continue
+            self._weigh_again(worker, now)
+            if worker.offer.is_current:
+                recalled += _surplus(worker) or _for_idle(worker, idle, now)
+        for lease in recalled:
+            lease.is_recalled = True
+        return recalled
+
+    @staticmethod
+    def _weigh_again(worker: WorkerLoad, now: float) -> None:
+        """Let batches that were expected to be quick, and are not, fill their slots."""
+        for lease in worker.leases.values():
+            if lease.weight < SLOT and now - lease.began >= QUICK_S:
+                worker.load += SLOT - lease.weight
+                lease.job.work.whole.load += SLOT - lease.weight
+                lease.weight = SLOT
+        worker.update()
 
     def copy_stragglers(self, now: float) -> Iterator[Lease]:
         """Yield second leases for tasks that take much longer than others of their job, if workers
@@ -328,15 +456,15 @@ class Scheduler:
         """
         for lease in list(self.leases.values()):
             job = lease.job
-            if lease.is_copied or lease.is_copy or not lease.may_repeat or job.waiting.count:
+            if not _may_copy(lease) or now - lease.began < self._patience_s(lease):
                 continue
-            if now - lease.began < self._patience_s(lease):
-                continue
-            for worker in self._flows[job.plan.flow].workers.values():
+            for worker in self._placement.work_of(job).workers.values():
                 if not worker.is_idle() or worker is lease.worker:
                     continue
                 lease.is_copied = True
                 for span in lease.left:
+                    if lease.number not in self.leases:
+                        break  # sending the first copy has failed the job
                     copy = self._lease(job, worker, span, now)
                     copy.is_copy = True
                     yield copy
@@ -349,3 +477,45 @@ class Scheduler:
             return float("inf")
         usual_s = 2 * pace_s * (lease.span[1] - lease.span[0])
         return max(settings.straggler_min, settings.straggler_factor * usual_s)
+
+
+def _may_copy(lease: Lease) -> bool:
+    job = lease.job
+    if lease.is_copied or lease.is_copy or not lease.may_repeat or job.waiting.count:
+        return False
+    return not lease.worker.busy and job.plan.hash_key is None and bool(job.leases)
+
+
+def _weight(job: JobTasks, worker: WorkerLoad, tasks: int, may_repeat: bool) -> int:
+    """Return the weight of a new batch. A job's first one is expected to take as long as those of
+    other jobs. Few tasks wait at a worker if its death would fail them, or blame them again.
+    """
+    is_safe = may_repeat and not job.retried
+    pace_s = job.pace_s
+    if pace_s is None:
+        if not is_safe or job.is_unusual or job.plan.partition or not worker.offer.is_current:
+            return SLOT
+        pace_s = job.work.whole.pace_s
+    expected_s = None if pace_s is None else tasks * (pace_s + job.task_bytes / _BYTES_PER_S)
+    return weight_of(expected_s, worker.least_weight if is_safe else SLOT // 2)
+
+
+def _surplus(worker: WorkerLoad) -> list[Lease]:
+    """Return the leases that a worker has no slot for."""
+    behind = islice(worker.leases.values(), max(0, worker.slots + worker.extra), None)
+    return [lease for lease in behind if not lease.is_recalled]
+
+
+def _for_idle(worker: WorkerLoad, idle: list[WorkerLoad], now: float) -> list[Lease]:
+    """Return leases that idle workers could begin, and remove those from `idle`. A lease with a
+    slot may still wait, for the `max_concurrency` of its flow or for another coordinator's tasks.
+    """
+    found = []
+    for lease in reversed(worker.leases.values()) if idle else ():
+        if lease.is_recalled or now - lease.began < QUICK_S:
+            continue
+        other = next((each for each in idle if each.name in lease.job.work.workers), None)
+        if other is not None:
+            idle.remove(other)
+            found.append(lease)
+    return found

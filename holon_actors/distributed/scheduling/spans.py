@@ -5,12 +5,12 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 
-__all__ = ["Span", "Spans"]
+__all__ = ["ENDLESS", "Span", "Spans"]
 
 Span = tuple[int, int]  # from the first number up to, but not including, the second
 
-_ENDLESS = 2**63
-_NONE: list[int] = []  # of sets that were always empty, as most are. It is never changed.
+ENDLESS = 2**63
+_NONE: list[int] = []  # of empty sets, as most are. It is never changed.
 
 
 class Spans:
@@ -28,28 +28,39 @@ class Spans:
         for start, stop in spans:
             self.add(start, stop)
 
+    @classmethod
+    def of(cls, start: int, stop: int) -> Spans:
+        """Return the numbers of one span, which must not be empty."""
+        spans = cls.__new__(cls)
+        spans._starts, spans._stops, spans.count = [start], [stop], stop - start
+        return spans
+
     def add(self, start: int, stop: int) -> list[Span]:
         """Add numbers. Returns those that were missing."""
         if start >= stop:
             return []
+        if not self.count:
+            self._starts, self._stops, self.count = [start], [stop], stop - start
+            return [(start, stop)]
         first = bisect_left(self._stops, start)  # the first span that touches the new one
         last = bisect_right(self._starts, stop)
         missing = list(self._gaps(first, last, start, stop))
         if first < last:
             start = min(start, self._starts[first])
             stop = max(stop, self._stops[last - 1])
-        if self._starts is _NONE:
-            self._starts, self._stops = [start], [stop]
-        else:
-            self._starts[first:last] = [start]
-            self._stops[first:last] = [stop]
+        self._starts[first:last] = [start]
+        self._stops[first:last] = [stop]
         self.count += sum(after - before for before, after in missing)
         return missing
 
     def remove(self, start: int, stop: int) -> list[Span]:
         """Remove numbers. Returns those that were there."""
-        if start >= stop:
+        if start >= stop or not self.count:
             return []
+        if start <= self._starts[0] and self._stops[-1] <= stop:
+            there = list(zip(self._starts, self._stops, strict=True))
+            self._starts, self._stops, self.count = _NONE, _NONE, 0
+            return there
         there = self.common(start, stop)
         if there:
             first = bisect_right(self._stops, start)
@@ -75,6 +86,8 @@ class Spans:
 
     def missing(self, start: int, stop: int) -> list[Span]:
         """Return the numbers of a span that are not in the set."""
+        if not self.count:
+            return [(start, stop)] if start < stop else []
         first = bisect_right(self._stops, start)
         last = bisect_left(self._starts, stop)
         return list(self._gaps(first, last, start, stop))
@@ -91,7 +104,7 @@ class Spans:
         """Return whether a number is in the set, and the next number with the other answer."""
         at = bisect_right(self._stops, number)
         if at == len(self._starts):
-            return False, _ENDLESS
+            return False, ENDLESS
         is_in = self._starts[at] <= number
         return is_in, self._stops[at] if is_in else self._starts[at]
 

@@ -1,0 +1,174 @@
+"""The jobs of a job table, by id.
+
+A coordinator keeps thousands of finished jobs. As objects, each would add a dozen to every full run
+of the garbage collector, which stops the coordinator. So those that cannot change are kept encoded.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, MutableMapping
+from dataclasses import dataclass, field, fields, replace
+from typing import Any
+
+from holon_transports import CodecError
+
+from holon_actors.actors import message
+from holon_actors.distributed.messages import AddInput, OpenJob, Results
+from holon_actors.distributed.packed import Packed, pack, size_of, unpack
+from holon_actors.distributed.reports import JobTrace, LogLine
+from holon_actors.distributed.scheduling import Span, Spans
+
+__all__ = ["StoredJob", "StoredJobs", "StoredResults"]
+
+_RECENT = 1_000  # finished jobs that stay objects, as they may be read soon
+_ENCODED_MAX = 2**14  # bytes of results; there are few jobs with more
+
+_Encoded = tuple[float, int, bytes]  # when it ended, the size of its results, and the job
+
+
+@message(name="holon.work.StoredResults")
+class StoredResults:
+    """Results of tasks in a row, of which the ranges in `fresh` count."""
+
+    start: int
+    stop: int
+    fresh: list[tuple[int, int]]
+    results: Packed | None
+    kept: str = ""  # the key, if they are at a worker
+    worker: str = ""
+    code: str | None = None  # that has made them
+
+    def for_client(self, job: str, wanted: int = 0, slots: int = 0) -> Results:
+        """Return the message that tells a client these results."""
+        span = self.start, self.stop
+        return Results(job, *span, self.fresh, self.results, wanted, bool(self.kept), slots)
+
+
+@dataclass(slots=True)
+class StoredJob:
+    """A durable job."""
+
+    opened: OpenJob
+    input: list[AddInput]
+    accepted_at: float
+    total: int
+    done: Spans = field(default_factory=Spans)
+    results: list[StoredResults] = field(default_factory=list)
+    status: str = "running"
+    error: list[Any] | None = None
+    finished_at: float | None = None
+    trace: JobTrace | None = None
+    log: list[LogLine] = field(default_factory=list)
+    begun: list[Span] = field(default_factory=list)  # of tasks that may run once only
+    task: int | None = None  # whose error it is
+    worker: str = ""
+    logged: int = 0  # lines, with those that are gone from `log`
+
+    def result_bytes(self) -> int:
+        """Return the size of the results that are here."""
+        return sum(size_of(each.results) for each in self.results if each.results is not None)
+
+    def unknown_tasks(self) -> list[int]:
+        """Return tasks that may run once only, and may have run: the first of each span."""
+        return [span[0] for each in self.begun for span in self.done.missing(*each)]
+
+    def copy(self) -> StoredJob:
+        """Return the job as it is now. What it holds is never changed, but for its sets."""
+        done, results, begun = Spans(self.done), list(self.results), list(self.begun)
+        return replace(self, done=done, results=results, begun=begun)
+
+    def parts(self) -> list[Any]:
+        """Return the job as plain values and messages."""
+        return [
+            *(self.opened, self.input, self.accepted_at, self.total, list(self.done)),
+            *(self.results, self.status, self.error, self.finished_at),
+            *(self.trace, self.log, self.begun, self.task, self.worker, self.logged),
+        ]
+
+    @classmethod
+    def from_parts(cls, parts: list[Any]) -> StoredJob:
+        """Return the job that `parts` was made of. Those of other releases may have more of them
+        or fewer.
+        """
+        opened, pieces, at, total, done, *others = parts[: len(fields(cls))]
+        return cls(opened, pieces, at, total, Spans(done), *others)
+
+
+class StoredJobs(MutableMapping[str, StoredJob]):
+    """Jobs in the order in which they were accepted. A finished job may be a new object each
+    time.
+    """
+
+    def __init__(self) -> None:
+        self._jobs: dict[str, StoredJob | _Encoded] = {}
+        self._recent: deque[str] = deque()
+
+    def note_finished(self, job_id: str) -> None:
+        """Take in that a job has ended."""
+        self._recent.append(job_id)
+        if len(self._recent) > _RECENT:
+            self._encode(self._recent.popleft())
+
+    def _encode(self, job_id: str) -> None:
+        job = self._jobs.get(job_id)
+        if not isinstance(job, StoredJob) or job.finished_at is None or job.input:
+            return  # with its input it may run again
+        size = job.result_bytes()
+        if size > _ENCODED_MAX or any(each.kept for each in job.results):
+            return
+        try:
+            packed = pack(job.parts())
+        except CodecError:  # it has the code of its flow, for a backend
+            return
+        if not packed.buffers:
+            self._jobs[job_id] = job.finished_at, size, packed.content
+
+    def changeable(self, job_id: str) -> StoredJob | None:
+        """Return a job, unless it is known that it cannot change."""
+        job = self._jobs.get(job_id)
+        return job if isinstance(job, StoredJob) else None
+
+    def running(self) -> list[str]:
+        """Return the ids of the jobs that have not ended."""
+        jobs = self._jobs.items()
+        return [key for key, job in jobs if isinstance(job, StoredJob) and job.status == "running"]
+
+    def end_of(self, job_id: str) -> tuple[float, int] | None:
+        """Return when a job has ended, and the size of its results; or None."""
+        job = self._jobs.get(job_id)
+        if isinstance(job, tuple):
+            return job[:2]
+        if job is None or job.finished_at is None:
+            return None
+        return job.finished_at, job.result_bytes()
+
+    def copies(self) -> Iterator[StoredJob]:
+        """Return the jobs as they are now, to be read later."""
+        jobs = [job if isinstance(job, tuple) else job.copy() for job in self._jobs.values()]
+        return map(_decoded, jobs)
+
+    def __getitem__(self, job_id: str) -> StoredJob:
+        return _decoded(self._jobs[job_id])
+
+    def __setitem__(self, job_id: str, job: StoredJob) -> None:
+        self._jobs[job_id] = job
+
+    def __delitem__(self, job_id: str) -> None:
+        del self._jobs[job_id]
+
+    def __contains__(self, job_id: object) -> bool:
+        return job_id in self._jobs
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._jobs)
+
+    def __reversed__(self) -> Iterator[str]:
+        return reversed(self._jobs)
+
+    def __len__(self) -> int:
+        return len(self._jobs)
+
+
+def _decoded(job: StoredJob | _Encoded) -> StoredJob:
+    return StoredJob.from_parts(unpack(Packed(job[2]))) if isinstance(job, tuple) else job
