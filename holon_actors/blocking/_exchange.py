@@ -13,12 +13,14 @@ from queue import SimpleQueue
 from typing import Any
 
 from holon_actors.blocking._loop import Loop
+from holon_actors.distributed.client.snapshots import snapshot
 
 __all__ = ["exchanged"]
 
 _INPUT_MOST = 1_000
 _INPUT_S = 0.01  # a slow source gives single items
 _RESULTS_MOST = 1_000  # that wait for the caller
+_RESULTS_S = 0.01  # if the first has waited longer, the caller is slow, and results may be large
 
 Mapped = Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
 
@@ -26,29 +28,35 @@ Mapped = Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
 def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
     """Yield the results of `begin(source)`, which runs on the loop. The source has the items."""
     exchange = _Exchange(begin)
-    source = iter(items)
+    source, failure = iter(items), None
     loop.call(exchange.start)
     try:
         while (event := exchange.events.get()) is not exchange.ended:
             if event is exchange.input_wanted:
-                loop.call(exchange.supply, _next_items(source))
+                taken: list[Any] = []
+                try:
+                    if failure is None:
+                        _read_into(taken, source)
+                except Exception as error:  # noqa: BLE001  # raised after the results before it
+                    failure = error
+                loop.call(exchange.supply, taken)
             else:
                 yield from loop.call(exchange.take)
         yield from loop.run(exchange.finish())
+        if failure is not None:
+            raise failure
     finally:
         if not loop.closed:
             loop.run(exchange.stop())
 
 
-def _next_items(source: Iterator[Any]) -> list[Any]:
-    """Return some items, or none at the end."""
-    items = []
+def _read_into(items: list[Any], source: Iterator[Any]) -> None:
+    """Add some items, or none at the end."""
     until = time.monotonic() + _INPUT_S
     for item in source:
-        items.append(item)
+        items.append(snapshot(item))
         if len(items) == _INPUT_MOST or time.monotonic() > until:
             break
-    return items
 
 
 class _Exchange:
@@ -70,12 +78,16 @@ class _Exchange:
 
     async def _pump(self) -> None:
         results = self._begin(self._source())
+        first_at = 0.0
         try:
             async for result in results:
                 self._results.append(result)
                 if len(self._results) == 1:
+                    first_at = time.monotonic()
                     self.events.put(self.results_ready)
-                elif len(self._results) >= _RESULTS_MOST:
+                elif (
+                    len(self._results) >= _RESULTS_MOST or time.monotonic() - first_at > _RESULTS_S
+                ):
                     self._room.clear()
                     await self._room.wait()
         finally:

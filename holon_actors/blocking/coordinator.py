@@ -85,6 +85,12 @@ class Coordinator(EndedByBlock):
         """Return a job's status, where it has spent its time, and what its tasks have logged."""
         return self._loop.run(self._coordinator.describe(id))
 
+    def logs(self, id: str, *, follow: bool = False) -> Iterator[distributed.LogLine]:  # noqa: A002
+        """Yield the last lines that a job's tasks have logged or printed. With `follow`, also yield
+        new lines until the job ends.
+        """
+        return exchanged(self._loop, lambda _: self._coordinator.logs(id, follow=follow), ())
+
     def cancel(self, id: str) -> distributed.JobInfo:  # noqa: A002
         """Cancel a job for all clients. Returns its final state."""
         return self._loop.run(self._coordinator.cancel(id))

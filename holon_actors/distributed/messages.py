@@ -137,7 +137,9 @@ class RecallBatch:
 
 @message(name="holon.work.TasksReturned")
 class TasksReturned:
-    """The tasks of a batch from `start` on have not begun, and will not, as those before are slow."""
+    """The tasks of a batch from `start` on have not begun, and will not, as those before are
+    slow.
+    """
 
     lease: int
     start: int
@@ -181,6 +183,7 @@ class BatchDone:
     kept: str = ""  # the key of results that stay at the worker
     waited_s: float = 0.0  # the part of `took_s` in which nothing was done for the batch
     returned: bool = False  # the tasks from `stop` have not begun, and are given back
+    worker: str = ""  # where it ran, if the sender stands for several workers
 
 
 @message(name="holon.work.BatchCrashed")

@@ -41,6 +41,7 @@ class Call:
     caller: str | None = None  # the authenticated identity
     origin: Origin = NO_ORIGIN
     key_input: Any = None  # stands for `input` under an idempotency key, if that has files in it
+    served: Any = None  # a `ServedFlow` to run in place of the one that `flow` names
     span: TraceContext | None = None  # set by the server, once the flow is about to run
 
 

@@ -37,6 +37,8 @@ class Batch:
     stopped: bool = False
     raises: bool = False  # an error fails the execution, so that the engine can retry it
     origins: Sequence[Origin] | None = None  # one for each input, if they are consumed records
+    # Once it runs in this process: when it began, its results so far, and how many run at once.
+    progress: tuple[float, list[Any], int] | None = field(default=None, compare=False)
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Another process has a clock of its own, and cannot be told to stop: it is ended.
@@ -82,6 +84,7 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
         began = batch.clock()
         ends = began + batch.seconds
         origins = batch.origins
+        batch.progress = began, results, 1
         for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             if origins is not None:
                 current_origin.set(origins[len(results)])
@@ -110,6 +113,7 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
         results: list[Any] = []
         began = batch.clock()
         ends = began + batch.seconds
+        batch.progress = began, results, width
         for start in range(0, len(batch.inputs), width):
             if width == 1:
                 parts = [await one(batch.inputs[start])]

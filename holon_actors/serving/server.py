@@ -184,7 +184,7 @@ class FlowServer:
         if self._draining and (self._cancelling or not call.nested):
             return _refusal()
         try:
-            return self.catalog.find(call.flow, call.version)
+            return call.served or self.catalog.find(call.flow, call.version)
         except FlowNotServed as error:
             return Answer(Code.NOT_FOUND, error=error)
 

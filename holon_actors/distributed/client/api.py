@@ -8,31 +8,34 @@ from contextlib import aclosing
 from dataclasses import replace
 from typing import Any
 
-from holon_actors.distributed.client.client_actor import FIND_S, Contact
-from holon_actors.distributed.client.feeder import BYTES_AHEAD, Feeder
-from holon_actors.distributed.client.input_check import InputCheck, check_opening, check_reduce
+from holon_actors.distributed.client.client_actor import FIND_S, SPARE_S, Contact
+from holon_actors.distributed.client.feeder import Feeder
+from holon_actors.distributed.client.input_check import (
+    InputCheck,
+    check_opening,
+    check_reduce,
+    check_wait,
+)
 from holon_actors.distributed.client.job import Job, Progress
+from holon_actors.distributed.client.log_reader import LogReader
 from holon_actors.distributed.client.open_job import OpenedJob
-from holon_actors.distributed.client.pieces import packed_items, packed_others, slice_size, sliced
+from holon_actors.distributed.client.opening import send_job
 from holon_actors.distributed.client.reducers import Reduce, name_of
 from holon_actors.distributed.client.results import result_of
 from holon_actors.distributed.client.sources import source_of
+from holon_actors.distributed.client.targets import target_of
 from holon_actors.distributed.errors import JobNotFound
-from holon_actors.distributed.messages import CancelJob, OpenJob
-from holon_actors.distributed.reports import (
-    DescribeJob,
-    DescribeJobs,
-    JobDetails,
-    JobInfo,
-)
-from holon_actors.distributed.slices import check_partitionable
-from holon_actors.flows import Flow, current_context, flow
+from holon_actors.distributed.messages import PROTOCOL, CancelJob, OpenJob
+from holon_actors.distributed.nested_jobs import current_nesting
+from holon_actors.distributed.reports import DescribeJob, DescribeJobs, JobDetails, JobInfo, LogLine
+from holon_actors.flows import current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.trace_context import current_trace
 
 __all__ = ["JobApi"]
 
 CANCEL_S = 0.05  # between two attempts
+FOLLOW_S = 0.2  # between two requests for new lines of a log
 
 
 class JobApi:
@@ -40,6 +43,7 @@ class JobApi:
 
     _contact: Contact
     _plain = False  # results without the classes of the flow: for the command line
+    _wait_for_workers_s: float | None = None  # for jobs that have no value of their own
 
     async def execute(
         self,
@@ -52,20 +56,26 @@ class JobApi:
         priority: int = 0,
         hash_key: str | None = None,
         progress: Callable[[Progress], None] | None = None,
+        each: bool = False,
+        wait_for_workers: float | None = None,
     ) -> Any:
         """Run a flow on the workers and return its result, or raise its error. `progress` is called
-        whenever results arrive.
+        whenever results arrive. With `each`, the flow runs on each item of `data`, and the result
+        is a list.
+
+        `wait_for_workers` is how many seconds the job waits while no worker can run it.
         """
-        opening, check = self._opening(served, timeout, priority, hash_key)
-        check_reduce(reduce, partition)
-        job = OpenedJob(opening, reduce)
+        check_reduce(reduce, partition, each=each)
+        options = timeout, priority, hash_key, wait_for_workers
+        job, check = self._job_of(served, *options, each=each)
+        job.reduce = reduce
 
         def changed() -> None:
             if progress is not None:
                 progress(Job(self._contact, job).progress)
 
         try:
-            await self._open(job, data, partition, check)
+            await send_job(self._contact, job, data, partition, check)
             return await result_of(self._contact, job, changed)
         finally:
             self._contact.close(job)
@@ -81,20 +91,23 @@ class JobApi:
         timeout: float | None = None,
         priority: int = 0,
         hash_key: str | None = None,
+        each: bool = False,
+        wait_for_workers: float | None = None,
     ) -> Job:
         """Submit a job, and return it once the coordinator has accepted it. The job keeps running
-        without this client.
+        without this client. The options are those of `execute`.
 
         Its result is available for an hour after it finishes, see `SchedulingSettings.keep`.
         Submitting again with the same `id` returns the same job.
         """
-        opening, check = self._opening(served, timeout, priority, hash_key)
-        check_reduce(reduce, partition)
-        opening = replace(opening, id=id or opening.id, durable=True, reduce=name_of(reduce))
-        check_opening(opening)
-        job = OpenedJob(opening, reduce)
+        check_reduce(reduce, partition, each=each)
+        options = timeout, priority, hash_key, wait_for_workers
+        job, check = self._job_of(
+            served, *options, job_id=id, each=each, durable=True, reduce=name_of(reduce)
+        )
+        job.reduce = reduce
         try:
-            await self._open(job, data, partition, check)
+            await send_job(self._contact, job, data, partition, check)
             while not job.is_accepted:
                 job.changed.clear()
                 await self._contact.wait_changed(job)
@@ -129,10 +142,34 @@ class JobApi:
         """Return a job's status, a breakdown of its time, and the last lines that its tasks have
         logged. Raises `JobNotFound`.
         """
-        found: JobDetails | None = await self._contact.ask(DescribeJob(id))
+        return await self._details(id, 0)
+
+    async def _details(self, job_id: str, log_from: int) -> JobDetails:
+        found: JobDetails | None = await self._contact.ask(DescribeJob(job_id, log_from))
         if found is None:
-            raise JobNotFound(f"no job {id!r} is known to the coordinator")
+            raise JobNotFound(f"no job {job_id!r} is known to the coordinator")
         return found
+
+    async def logs(
+        self,
+        id: str,  # noqa: A002
+        *,
+        follow: bool = False,
+    ) -> AsyncGenerator[LogLine, None]:
+        """Yield the last lines that a job's tasks have logged or printed. With `follow`, also yield
+        new lines until the job ends. Raises `JobNotFound`.
+        """
+        found, reader = await self._details(id, 0), LogReader()
+        while True:
+            for line in reader.new_lines(found):
+                yield line
+            if not follow or found.info.status != "running":
+                return
+            await asyncio.sleep(FOLLOW_S)
+            try:
+                found = await self._details(id, reader.wanted)
+            except JobNotFound:  # it was not submitted, and has ended
+                return
 
     async def cancel(self, id: str) -> JobInfo:  # noqa: A002
         """Cancel a job, for all clients. Returns its final status, because it may have finished
@@ -158,54 +195,72 @@ class JobApi:
         timeout: float | None = None,
         priority: int = 0,
         hash_key: str | None = None,
+        wait_for_workers: float | None = None,
     ) -> AsyncGenerator[Any, None]:
         """Run a flow on each item, and yield the results in input order or as they complete.
 
         `items` may be infinite: read-ahead is bounded. The map is cancelled when you leave its
         loop, immediately if you wrap it in `async with contextlib.aclosing(...)`.
+
+        If a task fails, an ordered map yields the results before it, and then raises the error.
+        To go on past failures, map `flow.result()`.
         """
-        opening, check = self._opening(served, timeout, priority, hash_key)
-        await self.wait_reachable()
-        job = OpenedJob(opening)
-        source = source_of(items, job.changed)
+        options = timeout, priority, hash_key, wait_for_workers
+        job, check = self._job_of(served, *options, ordered=ordered)
+        await self._contact.wait_to_send(job)
         self._contact.open(job)
         try:
-            feeder = Feeder(self._contact, job, source, check)
-            async with aclosing(feeder.results(ordered=ordered)) as results:
-                async for result in results:
-                    yield result
+            async with aclosing(source_of(items, job.changed)) as source:
+                feeder = Feeder(self._contact, job, source, check)
+                async with aclosing(feeder.results(ordered=ordered)) as results:
+                    async for result in results:
+                        yield result
         finally:
             self._contact.close(job)
-            await source.close()
 
-    def _opening(
-        self, served: Any, timeout: float | None, priority: int, hash_key: str | None
-    ) -> tuple[OpenJob, InputCheck | None]:
-        """Return the first message of a job, for a flow, a function or the name of a flow."""
-        name, version, repeatable, check = served, None, True, None
-        if not isinstance(served, str):
-            made = served if isinstance(served, Flow) else flow(served)
-            name, version = made.meta.name, made.meta.version
-            repeatable, check = not made.meta.at_most_once, InputCheck(made)
-        trace = current_trace.get()
+    def _job_of(
+        self,
+        served: Any,
+        timeout: float | None,
+        priority: int,
+        hash_key: str | None,
+        wait_for_workers: float | None,
+        job_id: str | None = None,
+        **fields: Any,
+    ) -> tuple[OpenedJob, InputCheck | None]:
+        """Return a new job, for a flow, a function or the name of a flow."""
+        code = self._code_of(served)
+        target = target_of(served, sends_code=code is not None)
+        trace, nesting = current_trace.get(), current_nesting.get()
+        if trace is not None:
+            fields.update(trace=trace.traceparent, trace_state=trace.state, baggage=trace.baggage)
+        wait_s = self._wait_for_workers_s if wait_for_workers is None else wait_for_workers
         opening = OpenJob(
-            id=self._contact.new_id(),
-            flow=name,
-            version=version,
-            repeatable=repeatable,
+            id=job_id or self._contact.new_id(),
+            flow=target.name,
+            version=target.version,
+            repeatable=target.repeatable,
             priority=priority,
             timeout_s=timeout,
             hash_key=hash_key,
             plain=self._plain,
-            trace="" if trace is None else trace.traceparent,
-            trace_state="" if trace is None else trace.state,
-            baggage="" if trace is None else trace.baggage,
             context=dict(current_context()) or None,
             caller=current_caller.get(),
-            code=self._code_of(served),
+            code=code,
+            protocol=PROTOCOL,
+            composition=target.composition,
+            leaves=target.leaves,
+            requires=target.requires,
+            own_code=target.code,
+            wait_for_workers_s=check_wait(wait_s),
+            depth=0 if nesting is None else nesting.depth + 1,
+            **fields,
         )
         check_opening(opening)
-        return opening, check
+        job = OpenedJob(opening)
+        if timeout is not None and not opening.durable:
+            job.until = asyncio.get_running_loop().time() + timeout + SPARE_S
+        return job, target.check
 
     def _code_of(self, served: Any) -> Any:
         """Return the code of a flow, if workers have to be sent it."""
@@ -214,45 +269,3 @@ class JobApi:
     async def wait_reachable(self, timeout: float = FIND_S) -> None:
         """Wait until the leading coordinator is known. Raises `CoordinatorUnreachable`."""
         await self._contact.find(timeout)
-
-    async def _open(
-        self, job: OpenedJob, data: Any, partition: str | None, check: InputCheck | None
-    ) -> None:
-        """Begin a job whose input is there, and send the input."""
-        if partition is not None:
-            await self._open_slices(job, data, partition, check)
-            return
-        if check is not None:
-            check.items([data], 0)
-        ((value, _),) = packed_items([data], 0, job.opened.flow)
-        await self.wait_reachable()
-        self._contact.open(job)
-        self._contact.send(job.input_of(value, 1, complete=True))
-
-    async def _open_slices(
-        self, job: OpenedJob, data: Any, partition: str, check: InputCheck | None
-    ) -> None:
-        others = None
-        if isinstance(data, dict) and partition in data:
-            others = {name: value for name, value in data.items() if name != partition}
-            data = data[partition]
-        count = check_partitionable(data, partition)
-        if check is not None:
-            check.partition(partition, data, others)
-        size, task_bytes = slice_size(data, count) if count else (1, 0)
-        job.opened = replace(
-            job.opened,
-            slice_of=partition,
-            others=packed_others(others, job.opened.flow) if others else None,
-            task_bytes=task_bytes,
-        )
-        await self.wait_reachable()
-        self._contact.open(job)
-        for start in range(0, count, size):
-            while job.input_bytes > BYTES_AHEAD and job.ended is None and not job.opened.durable:
-                job.changed.clear()
-                await self._contact.wait_changed(job)
-            piece = sliced(data, start, start + size)
-            for value, length in packed_items(piece, start, job.opened.flow):
-                self._contact.send(job.input_of(value, length, complete=False))
-        self._contact.send(job.input_of(None, 0, complete=True))

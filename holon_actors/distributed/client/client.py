@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
+from holon_actors.distributed.client.input_check import check_wait
 from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.serving.lifecycle import Startable, SystemUser
 
@@ -22,7 +23,8 @@ class CoordinatorClient(SystemUser, Startable, JobApi):
 
     `coordinators` lists the coordinators' addresses; one reachable coordinator is enough to find
     the leader. `security`, `insecure`, `heartbeat` and `name` are as for `ActorSystem`. `system` is
-    an existing actor system to use; by default the client creates its own.
+    an existing actor system to use; by default the client creates its own. `wait_for_workers` is
+    the default of that option for this client's jobs.
     """
 
     def __init__(
@@ -34,7 +36,9 @@ class CoordinatorClient(SystemUser, Startable, JobApi):
         heartbeat: float = 1.0,
         name: str = "client",
         system: ActorSystem | None = None,
+        wait_for_workers: float | None = None,
     ) -> None:
+        self._wait_for_workers_s = check_wait(wait_for_workers)
         protected = is_protected(system, security, insecure)
         self._urls = checked_urls(coordinators, protected=protected)
         self._use_system(system, name, security=security, insecure=insecure, heartbeat=heartbeat)

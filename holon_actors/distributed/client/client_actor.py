@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -13,18 +14,24 @@ from holon_transports import CodecError
 from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, Terminated
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
+from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
 from holon_actors.distributed.client.open_job import OpenedJob
-from holon_actors.distributed.errors import CoordinatorUnreachable, JobTimeout
+from holon_actors.distributed.errors import CoordinatorUnreachable, JobError, JobTimeout
 from holon_actors.distributed.messages import (
+    PROTOCOL,
     CancelJob,
     ClientHello,
     CoordinatorAddresses,
     FollowJob,
     JobEnded,
     JobOpened,
+    JobWarning,
     Leading,
+    OpenJob,
     Results,
 )
+from holon_actors.distributed.nested_jobs import current_nesting, waiting_for_job
+from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import NotLeading
 from holon_actors.serving import OutcomeUnknown
@@ -37,6 +44,9 @@ ANSWER_S = 10.0
 FIND_S = 30.0
 AGAIN_S = 0.05  # before a question is repeated
 SPARE_S = 2.0  # after a time limit, for the error of the coordinator, which says more
+_WARNINGS_MAX = 1_000  # that are remembered, so that each is logged once
+
+_log = logging.getLogger("holon_actors")
 
 
 class Contact:
@@ -45,6 +55,7 @@ class Contact:
     def __init__(self, rng: Callable[[], RandomSource]) -> None:
         self._rng = rng  # known once the system runs
         self.leader: ActorRef[Any] | None = None
+        self.protocol = PROTOCOL  # of the leader
         self.actor: ActorRef[Any] | None = None
         self.found = asyncio.Event()
         self.is_stopped = False
@@ -59,10 +70,43 @@ class Contact:
     def send(self, message: Any) -> None:
         """Tell the coordinator that leads. If there is none, the next one learns of all jobs."""
         if self.leader is not None:
-            self.leader.tell(message, self.actor)
+            tell_always(self.leader, message, self.actor)
+
+    def send_input(
+        self, job: OpenedJob, value: Packed, count: int, *, complete: bool = False
+    ) -> None:
+        """Send the input of the next tasks. Raises `CodecError` if the link cannot carry it."""
+        piece = job.input_of(value, count, complete=complete)
+        try:
+            self.send(piece)
+        except CodecError as error:
+            job.take_back(piece)
+            error.add_note(f"input of task {piece.start} of flow {job.opened.flow!r}")
+            raise
+
+    @property
+    def may_send(self) -> bool:
+        """Whether there is a leader, and its link has room."""
+        return self.leader is not None and not self.is_stopped and has_room(self.leader)
+
+    async def wait_to_send(self, job: OpenedJob) -> None:
+        """Wait until `may_send`. Raises as `wait_changed` does."""
+        opened = job.opened
+        patience_s = FIND_S if opened.durable or opened.timeout_s is None else opened.timeout_s
+        while not self.may_send:
+            await self.find(max(0.0, min(FIND_S, patience_s)))
+            assert self.leader is not None
+            try:
+                async with asyncio.timeout_at(job.until):
+                    await wait_room(self.leader)
+                    await asyncio.sleep(0)  # if the link is lost, the actor hears of it
+            except TimeoutError:
+                raise JobTimeout(opened.overdue()) from None
 
     async def find(self, timeout: float = FIND_S) -> None:
         """Wait until a coordinator leads. Raises `CoordinatorUnreachable`."""
+        if self.is_found:
+            return
         try:
             async with asyncio.timeout(timeout):
                 while not self.found.is_set():  # a leader may be lost before this task wakes up
@@ -78,6 +122,14 @@ class Contact:
         """Wait until `job.changed` is set. Raises `CoordinatorUnreachable` if no coordinator leads
         for `FIND_S`, and `JobTimeout` if no coordinator has ended a job whose time is over.
         """
+        if current_nesting.get() is not None:
+            await waiting_for_job(self._wait_changed(job))
+        elif job.until is None and self.is_found:
+            await job.changed.wait()
+        else:
+            await self._wait_changed(job)
+
+    async def _wait_changed(self, job: OpenedJob) -> None:
         try:
             async with asyncio.timeout_at(job.until):
                 if not self.is_found:
@@ -131,17 +183,19 @@ class Contact:
             self._ended[job.opened.id] = job
 
     def open(self, job: OpenedJob) -> None:
-        """Begin a job, or follow one that was begun elsewhere."""
+        """Begin a job, or follow one that was begun elsewhere. Raises `JobError` if the leader
+        would ignore one of its options.
+        """
+        if self.protocol < PROTOCOL and (error := _unknown_option(job.opened)) is not None:
+            raise error
         self.jobs[job.opened.id] = job
         job.may_run = self.leader is not None
-        if job.opened.timeout_s is not None and not job.opened.durable:
-            job.until = asyncio.get_running_loop().time() + job.opened.timeout_s + SPARE_S
-        self.send(job.opened if job.opened.flow else FollowJob(job.opened.id))
+        self.send(job.opened if job.opened.flow else FollowJob(job.opened.id, PROTOCOL))
 
     def follow(self, job: OpenedJob) -> None:
         """Read the results of a durable job from the first one."""
         self.jobs[job.opened.id] = job
-        self.send(FollowJob(job.opened.id))
+        self.send(FollowJob(job.opened.id, PROTOCOL))
 
     def cancel(self, job: OpenedJob) -> None:
         """End a job without a result, now or as soon as a coordinator leads."""
@@ -153,6 +207,19 @@ class Contact:
         self.jobs.pop(job.opened.id, None)
         if job.ended is None:
             self.send(CancelJob(job.opened.id, withdrawn=True))
+
+
+def _unknown_option(opened: OpenJob) -> JobError | None:
+    """Return the error of a job that a coordinator of an older release would run wrongly."""
+    options = {
+        "compositions": opened.composition is not None,
+        "requires=": bool(opened.requires),
+        "each=": opened.each and opened.durable,
+        "wait_for_workers=": opened.wait_for_workers_s is not None,
+    }
+    unknown = ", ".join(name for name, is_used in options.items() if is_used)
+    text = f"flow {opened.flow!r}: the coordinator runs an older release of Holon without {unknown}"
+    return JobError(text) if unknown else None
 
 
 def _stopped() -> CoordinatorUnreachable:
@@ -170,6 +237,7 @@ class ClientActor(Actor):
         self._dialled: set[str] = set()
         self._local = local
         self._epoch = 0
+        self._warnings: set[str] = set()
 
     def started(self) -> None:
         """Greet the coordinators."""
@@ -188,7 +256,7 @@ class ClientActor(Actor):
 
     def _greet(self, coordinator: ActorRef[Any]) -> None:
         self.watch(coordinator)
-        coordinator.tell(ClientHello(), self.ref)
+        tell_always(coordinator, ClientHello(), self.ref)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Take in results, and who leads."""
@@ -198,6 +266,8 @@ class ClientActor(Actor):
                 job = contact.jobs.get(message.job)
                 if job is not None and sender == contact.leader:
                     self._on_job(job, message)
+            case JobWarning(text=text):
+                self._warn(text)
             case Linked(url=url, ref=ref):
                 contact.unreachable.pop(url, None)
                 self._greet(ref)
@@ -206,25 +276,31 @@ class ClientActor(Actor):
             case CoordinatorAddresses(urls=urls):
                 if self._local is None:  # a coordinator's own client knows them
                     self._dial(urls)
-            case Leading(epoch=epoch) if sender is not None:
-                self._on_leading(epoch, sender)
-            case Terminated(ref=ref):
-                self._on_gone(ref)
-            case NotLeading():
-                self._on_gone(sender)
+            case Leading() if sender is not None:
+                self._on_leading(message, sender)
+            case Terminated() | NotLeading():
+                self._on_gone(message.ref if isinstance(message, Terminated) else sender)
             case _:
                 self.unhandled(message)
+
+    def _warn(self, text: str) -> None:
+        if text not in self._warnings:
+            if len(self._warnings) >= _WARNINGS_MAX:
+                self._warnings.clear()
+            self._warnings.add(text)
+            _log.warning("%s", text)
 
     def _on_gone(self, coordinator: ActorRef[Any] | None) -> None:
         if coordinator == self._contact.leader and not self._contact.is_stopped:
             self._contact.lose_leader()
 
-    def _on_leading(self, epoch: int, sender: ActorRef[Any]) -> None:
+    def _on_leading(self, leading: Leading, sender: ActorRef[Any]) -> None:
         """Follow the leader of the newest epoch. That leader may be linked at two addresses."""
+        epoch = leading.epoch
         is_known = epoch == self._epoch and self._contact.found.is_set()
         if epoch >= self._epoch and (not is_known or sender == self._contact.leader):
             is_new = epoch > self._epoch or sender != self._contact.leader
-            self._epoch = epoch
+            self._epoch, self._contact.protocol = epoch, leading.protocol
             self._follow(sender, is_new=is_new)
 
     def _on_job(self, job: OpenedJob, message: Results | JobOpened | JobEnded) -> None:
@@ -247,8 +323,10 @@ class ClientActor(Actor):
     def _on_opened(self, job: OpenedJob, message: JobOpened) -> None:
         if message.opened is not None:
             job.opened, job.total = message.opened, message.total
-        elif job.opened.durable and not job.is_accepted:
-            self._contact.send(FollowJob(job.opened.id))
+        elif not job.opened.durable:
+            job.slots = message.slots
+        elif not job.is_accepted and not message.is_followed:
+            self._contact.send(FollowJob(job.opened.id, PROTOCOL))
         job.is_accepted = True
         job.changed.set()
 
@@ -268,10 +346,18 @@ class ClientActor(Actor):
                 job.opened = replace(job.opened, seen=True)
             job.may_run = True
             if job.opened.durable and (job.is_accepted or not job.opened.flow):
-                leader.tell(FollowJob(job.opened.id), self.ref)
+                contact.send(FollowJob(job.opened.id, PROTOCOL))
                 if job.is_cancelled:
-                    leader.tell(CancelJob(job.opened.id), self.ref)
-                continue
-            leader.tell(job.opened, self.ref)
+                    contact.send(CancelJob(job.opened.id))
+            else:
+                self._open_again(job)
+
+    def _open_again(self, job: OpenedJob) -> None:
+        contact = self._contact
+        try:
+            contact.open(job)
             for piece in job.unfinished_input():
-                leader.tell(piece, self.ref)
+                contact.send(piece)
+        except (CodecError, JobError) as error:  # the new leader runs an older release
+            contact.send(CancelJob(job.opened.id, withdrawn=True))
+            self._on_job(job, JobEnded(job.opened.id, "failed", error=describe(error)))

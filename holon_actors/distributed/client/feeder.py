@@ -17,10 +17,15 @@ BYTES_AHEAD = 64 * 2**20  # of input without a result, and of results that nobod
 _PIECES_AHEAD = 12  # more cost more, fewer let workers wait
 _PIECE_MOST = 1_000
 _PIECE_BYTES = 2**20
+_RESULT_BYTES = 200  # that a result takes in memory, at least
 
 
 class Feeder:
-    """Keeps a bounded number of tasks between the source and the reader of the results."""
+    """Keeps a bounded number of tasks between the source and the reader of the results.
+
+    However large the values are, there is a task for each slot of the workers. An error in the
+    input is raised after the results of the items before it.
+    """
 
     def __init__(
         self, contact: Contact, job: OpenedJob, source: Source, check: InputCheck | None
@@ -30,6 +35,7 @@ class Feeder:
         self._source = source
         self._check = check
         self._is_complete = False
+        self._input_error: Exception | None = None
         self._read = 0  # results that the caller has
 
     async def results(self, *, ordered: bool) -> AsyncGenerator[Any, None]:
@@ -37,14 +43,17 @@ class Feeder:
         job = self._job
         while True:
             job.changed.clear()
-            self._feed()
             while (part := self._next_part(ordered=ordered)) is not None:
+                self._feed(reader_waits=False)
                 for result in part:
                     self._read += 1
                     yield result
-                self._feed()
+                part = result = None  # they may be large
+            self._feed(reader_waits=True)
             if job.is_over:
                 job.check()
+                if self._input_error is not None:
+                    raise self._input_error
                 return
             await self._contact.wait_changed(job)
 
@@ -55,40 +64,59 @@ class Feeder:
         found = None if start is None else results.pop(start, None)
         return None if found is None else found[1]
 
-    def _feed(self) -> None:
+    def _feed(self, *, reader_waits: bool) -> None:
         """Send items until there are enough for all workers, or none are there."""
         job = self._job
-        while not self._is_complete and job.ended is None and (room := self._room()) > 0:
-            items = self._source.take(min(self._piece(), room))
-            if self._check is not None:
-                self._check.items(items, job.sent)
-            self._is_complete = self._source.is_exhausted
-            for value, count in packed_items(items, job.sent, job.opened.flow):
-                self._contact.send(job.input_of(value, count, complete=False))
+        while not self._is_complete and job.ended is None:
+            room = self._room(reader_waits=reader_waits)
+            if room <= 0:
+                return
+            before = job.sent
+            try:
+                self._send(self._source.take(min(self._piece(), room)))
+            except Exception as error:  # noqa: BLE001  # of the source, or of an item
+                self._input_error = error
+            self._is_complete = self._input_error is not None or self._source.is_exhausted
             if self._is_complete:
                 self._contact.send(job.input_of(None, 0, complete=True))
-            elif not items:
+            elif job.sent == before:
                 return
+
+    def _send(self, items: list[Any]) -> None:
+        """Send items, up to the first that is invalid. Raises its error."""
+        job = self._job
+        invalid = None if self._check is None else self._check.first_invalid(items, job.sent)
+        valid = items if invalid is None else items[: invalid[0]]
+        for value, count in packed_items(valid, job.sent, job.opened.flow):
+            self._contact.send_input(job, value, count)
+        if invalid is not None:
+            raise invalid[1]
 
     def _piece(self) -> int:
         """Return how many items to send in one piece. A worker gets whole pieces, though it may
         need only a part.
         """
         job = self._job
-        usual = job.sent_bytes // max(1, job.sent)
-        by_size = _PIECE_BYTES // max(1, usual)
+        if not job.sent:
+            return 1  # its size is not known yet
+        by_size = _PIECE_BYTES // max(1, job.sent_bytes // job.sent)
         return max(1, min(_PIECE_MOST, by_size, self._ahead() // _PIECES_AHEAD))
 
     def _ahead(self) -> int:
-        return max(self._job.wanted, 2 * _PIECES_AHEAD)
+        return max(self._job.wanted, 2 * _PIECES_AHEAD, 2 * (self._job.slots or 0))
 
-    def _room(self) -> int:
+    def _room(self, *, reader_waits: bool) -> int:
         """Return how many items may be sent."""
         job = self._job
-        if job.input_bytes >= BYTES_AHEAD:
+        slots, received = job.slots, job.received.count
+        unfinished = job.sent - received
+        if job.input_bytes >= BYTES_AHEAD and unfinished > (slots or 0):
             return 0
-        ahead = self._ahead()
-        if job.received.count:
-            usual = job.result_bytes // job.received.count
-            ahead = min(ahead, max(1, BYTES_AHEAD // max(1, usual)))
-        return ahead - (job.sent - self._read)
+        if not received:  # the size of results is not known yet
+            return (2 if slots is None else 2 * slots or self._ahead()) - job.sent
+        most = max(
+            (slots or 0) + 1, BYTES_AHEAD // max(_RESULT_BYTES, job.result_bytes // received)
+        )
+        unread = job.sent - self._read
+        # Results that wait behind a slow task of an ordered map count by their size only.
+        return min(most - unread, self._ahead() - (unfinished if reader_waits else unread))

@@ -9,13 +9,14 @@ from holon_transports import CodecError
 
 from holon_actors.distributed.messages import OpenJob
 from holon_actors.distributed.packed import pack
+from holon_actors.distributed.slices import sliced
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
 
-__all__ = ["InputCheck", "check_opening", "check_reduce"]
+__all__ = ["InputCheck", "check_opening", "check_reduce", "check_wait"]
 
 _ID_MAX = 255  # all clients see it in the list of jobs
 _SAMPLE = 16  # elements of a partition: the workers check all
@@ -47,8 +48,19 @@ def check_opening(opening: OpenJob) -> None:
             raise
 
 
-def check_reduce(reduce: Any, partition: str | None) -> None:
-    """Check the function that joins the results of slices. Raises `ConfigError`."""
+def check_wait(seconds: Any) -> float | None:
+    """Return how long to wait for workers. Raises `ConfigError`."""
+    if seconds is None:
+        return None
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds >= 0:
+        raise ConfigError(f"wait_for_workers={seconds!r}: expected seconds, or math.inf")
+    return float(seconds)
+
+
+def check_reduce(reduce: Any, partition: str | None, *, each: bool = False) -> None:
+    """Check how a job is split, and its results joined. Raises `ConfigError`."""
+    if each and partition is not None:
+        raise ConfigError("each= and partition= are mutually exclusive")
     if reduce is None:
         return
     if not callable(reduce):
@@ -65,12 +77,20 @@ class InputCheck:
 
     def items(self, items: list[Any], first: int) -> None:
         """Check the items of a map. Raises `FlowInputError`, which names the task."""
-        for number, item in enumerate(items, first):
+        invalid = self.first_invalid(items, first)
+        if invalid is not None:
+            raise invalid[1]
+
+    def first_invalid(self, items: list[Any], first: int) -> tuple[int, FlowInputError] | None:
+        """Return the index and the error of the first invalid item, if there is one."""
+        flow = self._flow
+        for index, item in enumerate(items):
             try:
-                coerce_input(self._flow, item)
+                coerce_input(flow, item)
             except FlowInputError as error:
-                error.add_note(f"input of task {number} of flow {self._flow.meta.name!r}")
-                raise
+                error.add_note(f"input of task {first + index} of flow {flow.meta.name!r}")
+                return index, error
+        return None
 
     def partition(self, name: str, data: Any, others: dict[str, Any] | None) -> None:
         """Check the parameter that gets slices. Raises `FlowInputError`."""
@@ -82,6 +102,6 @@ class InputCheck:
             there = ", ".join(parameters.names) or "none"
             text = f"partition={name!r}: the flow has no such parameter; parameters: {there}"
             raise FlowInputError(self._flow.meta.name, None, text)
-        sample = data[:_SAMPLE]
+        sample = sliced(data, 0, _SAMPLE)
         by_name = others or parameters.shape == "many"
         coerce_input(self._flow, {**(others or {}), name: sample} if by_name else sample)

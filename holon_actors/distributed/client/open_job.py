@@ -12,6 +12,7 @@ from holon_actors.distributed.errors import JobCancelled
 from holon_actors.distributed.messages import AddInput, JobEnded, OpenJob, Results
 from holon_actors.distributed.packed import Packed, pack, size_of, unpack
 from holon_actors.distributed.scheduling import Spans
+from holon_actors.distributed.slices import sliced
 
 __all__ = ["AtWorker", "OpenedJob"]
 
@@ -39,6 +40,7 @@ class OpenedJob:
         self.sent_bytes = 0  # of their input
         self.total: int | None = None
         self.wanted = 0
+        self.slots: int | None = None  # of its workers, once the coordinator has accepted it
         self.input_bytes = 0  # of what has no result yet
         self.result_bytes = 0  # of all that have come
         self.received = Spans()
@@ -72,13 +74,21 @@ class OpenedJob:
         if piece.value is None or missing == [(piece.start, piece.stop)]:
             return [piece]
         data = unpack(piece.value)
+        at = piece.start
         parts = [
-            AddInput(piece.job, first, last, pack(data[first - piece.start : last - piece.start]))
+            AddInput(piece.job, first, last, pack(sliced(data, first - at, last - at)))
             for first, last in missing
         ]
         if piece.complete:
             parts.append(AddInput(piece.job, piece.stop, piece.stop, complete=True))
         return parts
+
+    def take_back(self, piece: AddInput) -> None:
+        """Forget the last input, which could not be sent."""
+        assert piece.value is not None
+        del self._input[piece.start]
+        self.sent, self.total = piece.start, None
+        self.input_bytes -= size_of(piece.value)
 
     def on_results(self, message: Results) -> None:
         """Take in results. Those that are there already are left out."""
@@ -97,6 +107,7 @@ class OpenedJob:
                 self.results[first] = (last, part)
                 self._forget_input(first, last)
         self.wanted = message.wanted or self.wanted
+        self.slots = message.slots or self.slots
         self.changed.set()
 
     def _forget_input(self, start: int, stop: int) -> None:
@@ -106,8 +117,11 @@ class OpenedJob:
             if piece.stop > start and not self.received.missing(first, piece.stop):
                 if piece.value is not None:
                     self.input_bytes -= size_of(piece.value)
-                if not piece.complete:
-                    del self._input[first]
+                del self._input[first]
+                if piece.complete:  # the next coordinator still has to know the end
+                    self._input[piece.stop] = AddInput(
+                        piece.job, piece.stop, piece.stop, None, True
+                    )
 
     def start_over(self) -> None:
         """Forget the results of a durable job: it runs again, as some were lost."""
@@ -118,6 +132,7 @@ class OpenedJob:
     def on_ended(self, message: JobEnded) -> None:
         """Take in that there will be no more results."""
         self.ended = message
+        self._input = {}
         if message.status == "done":
             self.total = message.total
         self.is_accepted = True

@@ -32,11 +32,15 @@ async def result_of(
             if changed is not None and job.received.count != before:
                 changed()
         job.check()
-        kept = next((first for first in job.results if _is_kept(job, first)), None)
-        if kept is None:
+        kept = [first for first, (_, part) in job.results.items() if type(part) is AtWorker]
+        if not kept:
             break
-        await _fetch(contact, job, kept)
+        for first in kept:
+            if job.is_over and _is_kept(job, first):
+                await _fetch(contact, job, first)
     parts = [part for _, (_, part) in sorted(job.results.items())]
+    if job.opened.each:
+        return [result for part in parts for result in part]
     if job.opened.slice_of is None:
         return parts[0][0]  # one task, with the whole input
     reduce = job.reduce or known_by_name(job.opened.reduce, job.opened.id)
@@ -46,7 +50,7 @@ async def result_of(
 
 
 def _is_kept(job: OpenedJob, first: int) -> bool:
-    return isinstance(job.results[first][1], AtWorker)
+    return first in job.results and isinstance(job.results[first][1], AtWorker)
 
 
 async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
@@ -58,8 +62,10 @@ async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
     if results is None:
         job.start_over()
         contact.follow(job)
-    else:
-        job.results[first] = stop, unpack(results)
+        return
+    value = unpack(results)
+    is_slice = job.opened.slice_of is not None
+    job.results[first] = stop, value if is_slice else value[first - part.start : stop - part.start]
 
 
 async def joined(parts: list[Any], flow: str) -> Any:

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import AsyncIterable, Iterable
 from typing import Any, Protocol
 
+from holon_actors.distributed.client.snapshots import snapshot
+
 __all__ = ["Source", "source_of"]
 
 _READ_S = 0.01  # then what was read is sent, and results are taken
@@ -25,7 +27,7 @@ class Source(Protocol):
         """
         ...
 
-    async def close(self) -> None:
+    async def aclose(self) -> None:
         """Read no more."""
         ...
 
@@ -43,19 +45,29 @@ class _Source:
     def __init__(self, items: Iterable[Any]) -> None:
         self._items = iter(items)
         self._clock = asyncio.get_running_loop().time
+        self._copies = type(items) not in (list, tuple, range)
+        self._error: Exception | None = None  # for the next `take`
         self.is_exhausted = False
 
     def take(self, most: int) -> list[Any]:
+        if self._error is not None:
+            raise self._error
         taken: list[Any] = []
-        until = self._clock() + _READ_S
-        for item in self._items:
-            taken.append(item)
-            if len(taken) == most or self._clock() > until:
-                return taken
-        self.is_exhausted = True
+        until, copies = self._clock() + _READ_S, self._copies
+        try:
+            for item in self._items:
+                taken.append(snapshot(item) if copies else item)
+                if len(taken) == most or self._clock() > until:
+                    return taken
+        except Exception as error:
+            if not taken:
+                raise
+            self._error = error
+        else:
+            self.is_exhausted = True
         return taken
 
-    async def close(self) -> None:
+    async def aclose(self) -> None:
         """Leave the iterable as it is: it may be a file of the caller."""
 
 
@@ -81,7 +93,7 @@ class _AsyncSource:
         iterator = aiter(items)
         try:
             async for item in iterator:
-                self._read.append(item)
+                self._read.append(snapshot(item))
                 self._changed.set()
                 while len(self._read) >= self._most:
                     self._room.clear()
@@ -99,7 +111,7 @@ class _AsyncSource:
         self._room.set()
         return taken
 
-    async def close(self) -> None:
+    async def aclose(self) -> None:
         self._reading.cancel()
         await asyncio.wait([self._reading])
         if not self._reading.cancelled():

@@ -75,7 +75,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         system: ActorSystem | None = None,
         wait_for_workers: float | None = None,
     ) -> None:
-        self._wait_for_workers_s = check_wait(wait_for_workers)
+        self._patience_s = check_wait(wait_for_workers)
         protected = is_protected(system, security, insecure)
         self._workers = tuple(
             url for urls in (workers, nodes) for url in checked_urls(urls, protected=protected)
@@ -174,7 +174,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             unreachable=unreachable,
             is_busy=self.system.is_busy,
             has_room=has_room,
-            wait_for_workers_s=self._wait_for_workers_s,
+            wait_for_workers_s=self._patience_s,
         )
         return self._runner
 
@@ -204,7 +204,9 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             name=ACTOR_NAME if self._cluster is None else None,  # other nodes use no backend
         )
         if self._cluster is not None:
-            self._backend = self.system.spawn(BackendActor, self._cluster, self._actor, self._demand)
+            self._backend = self.system.spawn(
+                BackendActor, self._cluster, self._actor, self._demand
+            )
         others: tuple[str, ...] = ()
         if self._consensus is None:
             self._actor.tell(Lead(1))

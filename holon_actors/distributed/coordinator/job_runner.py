@@ -45,14 +45,14 @@ from holon_actors.distributed.messages import (
     BatchDone,
     BatchLogged,
     BatchRefused,
+    JobEnded,
+    JobOpened,
     JobWarning,
+    OpenJob,
     RecallBatch,
     RunBatch,
     SlotsChanged,
     TasksReturned,
-    JobEnded,
-    JobOpened,
-    OpenJob,
     WorkerReady,
 )
 from holon_actors.distributed.packed import size_of
@@ -399,7 +399,7 @@ class JobRunner:
             parts = (done.start, done.stop, fresh, done.results, done.kept, worker, job.code)
             self._keep(job, StoredResults(*parts))
         if done.error is not None:
-            self._fail(job, done.error, done.stop, lease.worker.name)
+            self._fail(job, done.error, done.stop, done.worker or lease.worker.name)
         elif lease.is_copied or lease.is_copy:
             self._workers.cancel(scheduler.superfluous(job.opened.id))
         if job.failure is not None:
@@ -416,7 +416,7 @@ class JobRunner:
             self.jobs[lease.job.plan.id].add_log(lease.worker.name, logged.log)
 
     def _note_times(self, job: RunningJob, lease: Lease, done: BatchDone) -> None:
-        times, worker = job.times, lease.worker.name
+        times, worker = job.times, done.worker or lease.worker.name
         assert times is not None  # a batch was sent
         if done.log:
             job.add_log(worker, done.log)

@@ -65,7 +65,7 @@ class RunningJob:
             priority=opened.priority,
             hash_key=opened.hash_key,
             task_bytes=opened.task_bytes,
-            leaves=tuple(opened.leaves) if opened.leaves else (),
+            leaves=None if opened.leaves is None else tuple(opened.leaves),
             labels=frozenset(opened.requires) if opened.requires else _NO_LABELS,
             code=opened.own_code or None,
             depth=opened.depth,

@@ -125,7 +125,7 @@ class WorkerRegistry:
                 wanted = "" if version is None else f" in version {version}"
                 within = f", which is part of {needs.flow[0]}" if needs.leaves else ""
                 return f"no worker serves flow {name!r}{wanted}{within}"
-        if needs.leaves and not any(worker.offer.is_current for worker in workers):
+        if needs.leaves is not None and not any(worker.offer.is_current for worker in workers):
             return f"no worker can build {what}, as they all run an older release of Holon"
         return f"no single worker has all flows and labels that {what} needs"
 

@@ -41,7 +41,7 @@ class JobPlan:
     priority: int = 0  # higher ones go first
     hash_key: str | None = None
     task_bytes: int = 0  # of input, about
-    leaves: tuple[FlowKey, ...] = ()  # see `Needs`
+    leaves: tuple[FlowKey, ...] | None = None  # see `Needs`
     labels: frozenset[str] = frozenset()
     code: str | None = None  # the fingerprints that its client has
     depth: int = 0  # of jobs whose tasks wait for it: deeper ones go first, so that those can end

@@ -18,13 +18,13 @@ class Needs(NamedTuple):
     """The flows and labels that a worker must have to run the tasks of a job."""
 
     flow: FlowKey
-    leaves: tuple[FlowKey, ...] = ()  # of a composition, which `flow` then only describes
+    leaves: tuple[FlowKey, ...] | None = None  # of a composition, which `flow` only describes
     labels: frozenset[str] = frozenset()
 
     @property
     def flows(self) -> tuple[FlowKey, ...]:
         """The flows that the worker must serve."""
-        return self.leaves or (self.flow,)
+        return (self.flow,) if self.leaves is None else self.leaves
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,7 +58,7 @@ class WorkerLoad:
         """Return whether the worker can run the tasks of a job."""
         offer = self.offer
         return (
-            (offer.is_current or not needs.leaves)
+            (offer.is_current or needs.leaves is None)
             and (needs.labels <= offer.labels or ANY_LABEL in offer.labels)
             and all(map(self.has_flow, needs.flows))
         )
@@ -70,7 +70,7 @@ class WorkerLoad:
 
     def may_repeat(self, needs: Needs) -> bool:
         """Return whether a task of a job may run twice."""
-        if not needs.leaves:
+        if needs.leaves is None:
             return self.flows.get(needs.flow, True)
         return all(self.flows.get(flow, True) for flow in needs.leaves)
 

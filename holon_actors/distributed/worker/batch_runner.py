@@ -9,20 +9,31 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors.remote.error_codec import describe
-from holon_actors.distributed.messages import BatchCrashed, BatchDone, BatchRefused, RunBatch
+from holon_actors.distributed.messages import (
+    BatchCrashed,
+    BatchDone,
+    BatchLogged,
+    BatchRefused,
+    RunBatch,
+    TasksReturned,
+)
+from holon_actors.distributed.nested_jobs import Nesting, current_nesting
 from holon_actors.distributed.packed import Packed, pack, pack_parts, unpack
-from holon_actors.distributed.slices import join_neighbours
+from holon_actors.distributed.slices import join_neighbours, sliced
 from holon_actors.distributed.worker.task_log import TaskLog
+from holon_actors.flows import Flow
 from holon_actors.flows.inputs import parameters_of
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime import CpuTimeExceeded, Execution, MemoryLimitExceeded, WorkerCrashed
 from holon_actors.serving import Answer, Batch, Call, Code, FlowNotServed, FlowServer, Part
+from holon_actors.serving.catalog import ServedFlow
 from holon_actors.trace_context import TraceContext
 
 __all__ = ["BatchAnswer", "BatchRunner"]
 
 # Limits of an execution. Several tasks may have reached them together, and one of them alone not.
 _OF_EXECUTIONS = (MemoryLimitExceeded, CpuTimeExceeded)
+_SLOW_S = 0.25  # then the rest of a batch goes back to the coordinator
 
 BatchAnswer = BatchDone | BatchRefused | BatchCrashed
 
@@ -30,8 +41,9 @@ BatchAnswer = BatchDone | BatchRefused | BatchCrashed
 class BatchRunner:
     """Runs one batch, and sends what becomes of it.
 
-    A batch whose tasks take longer than expected runs in parts, so that its first results do not
-    wait for the last. A slice of much data runs in the parts in which it came, which saves a copy.
+    If its tasks take longer than expected, the rest goes back for other workers to share. For a
+    coordinator of an older release it runs in parts, so that its first results do not wait for the
+    last. A slice of much data runs in the parts in which it came, which saves a copy.
     """
 
     def __init__(
@@ -41,7 +53,12 @@ class BatchRunner:
         clock: Callable[[], float],
         send: Callable[[BatchAnswer], None],
         log: TaskLog,
+        served: ServedFlow | None = None,
     ) -> None:
+        """`served` runs in place of the flow that the message names."""
+        self.nesting = Nesting(message.depth)
+        self._served = served
+        self._stop = message.stop  # of the tasks that were not given back
         self._server = server
         self._message = message
         self._clock = clock
@@ -63,7 +80,7 @@ class BatchRunner:
         self._waited_s = self._clock() - self._began
         message = self._message
         try:
-            parts = [unpack(each.value)[each.first : each.last] for each in message.input]
+            parts = [sliced(unpack(each.value), each.first, each.last) for each in message.input]
             if message.slice_of is not None:
                 self._slices = join_neighbours(parts)
                 self._run_slice(message.slice_of)
@@ -87,15 +104,18 @@ class BatchRunner:
 
     def _takes_several(self) -> bool:
         try:
-            served = self._server.catalog.find(self._message.flow, self._message.version)
+            return parameters_of(self._flow().signature).shape == "many"
         except FlowNotServed:
             return False  # the call will be refused
-        return parameters_of(served.flow.signature).shape == "many"
+
+    def _flow(self) -> Flow[Any, Any]:
+        message = self._message
+        return (self._served or self._server.catalog.find(message.flow, message.version)).flow
 
     def _run_rest(self) -> None:
         first = self._next - self._message.start
-        items = self._items[first : first + 1] if self._one_by_one else self._items[first:]
-        self._batch = Batch(items, self._clock, raises=self._server.retries)
+        items = self._items[first : first + (1 if self._one_by_one else self._stop - self._next)]
+        self._batch = Batch(items, self._clock, _SLOW_S, raises=self._server.retries)
         self._called_at = self._clock()
         self._call(self._batch)
 
@@ -110,9 +130,42 @@ class BatchRunner:
             trace=TraceContext.parse(message.trace, message.trace_state, message.baggage),
             context=message.context or {},
             caller=message.caller,
+            served=self._served,
         )
-        with self._log.active():
-            self._execution = self._server.begin(call, self._end)
+        token = current_nesting.set(self.nesting)
+        try:
+            with self._log.active():
+                execution = self._server.begin(call, self._end)
+        finally:
+            current_nesting.reset(token)
+        if execution is not None:  # else it has ended, and the next part may run by now
+            self._execution = execution
+
+    def withdraw(self) -> bool:
+        """Stop if the next tasks still wait for a slot. Returns whether they did."""
+        execution = self._execution
+        if execution is None or execution.attempts or not (execution.waiting or execution.parked):
+            return False
+        self.cancel()
+        return True
+
+    def give_back(self) -> TasksReturned | None:
+        """Give up the tasks that wait behind slow ones, if there are any."""
+        batch = self._batch
+        if batch is None or batch.progress is None or not self._message.protocol:
+            return None
+        began, results, width = batch.progress
+        ran_s = self._clock() - began
+        if ran_s < _SLOW_S or self._next + len(results) + width >= self._stop:
+            return None
+        batch.stopped = True  # first: a thread may be about to begin the next task
+        self._stop = min(self._stop, self._next + len(results) + width)
+        return TasksReturned(self._message.lease, self._stop, ran_s)
+
+    def logged(self, *, live: bool) -> BatchLogged | None:
+        """Return the lines that have not been sent, if the coordinator takes them separately."""
+        lines = self._log.take(live=live) if self._message.protocol else None
+        return None if lines is None else BatchLogged(self._message.lease, lines)
 
     def cancel(self) -> None:
         """Stop, as nobody needs the results."""
@@ -146,8 +199,7 @@ class BatchRunner:
         """Return whether the tasks that ran together may run again, one at a time."""
         if self._batch is None or len(self._batch.inputs) == 1:
             return False
-        served = self._server.catalog.find(self._message.flow, self._message.version)
-        return not served.flow.meta.at_most_once
+        return not self._flow().meta.at_most_once
 
     def _done_slice(self, result: Any) -> None:
         try:
@@ -165,26 +217,37 @@ class BatchRunner:
         error, left = part.error, len(part.results)
         if part.seconds is not None and not self._one_by_one:
             self._waited_s += max(0.0, self._clock() - self._called_at - part.seconds)
+        is_slow = bool(self._message.protocol) and self._clock() - self._began > _SLOW_S
+        returned = is_slow and error is None and 0 < left < self._stop - self._next
+        if returned:
+            self._stop = self._next + left
         try:
             for packed, count in pack_parts(part.results):
                 left -= count
-                self._done(self._next + count, packed, None if left else error)
+                self._done(self._next + count, packed, None if left else error, returned=returned)
                 self._next += count
         except CodecError as unsendable:
             self._done(self._next, None, unsendable)
             return
         if error is not None and not part.results:
             self._done(self._next, None, error)
-        elif error is None and self._next < self._message.stop:
+        elif error is None and self._next < self._stop:
             self._run_rest()
 
-    def _done(self, stop: int, results: Packed | None, error: BaseException | None) -> None:
-        is_last = stop == self._message.stop or error is not None
+    def _done(
+        self,
+        stop: int,
+        results: Packed | None,
+        error: BaseException | None,
+        *,
+        returned: bool = False,
+    ) -> None:
+        """Send results. Raises `CodecError` if they are too large for the coordinator."""
+        is_last = stop >= self._stop or error is not None
         took_s = self._clock() - self._began if is_last else None
         described = None if error is None else describe(error)
-        lines = self._log.take()
-        facts = self._message.lease, self._next, stop, results, described, took_s, lines
-        self._send(BatchDone(*facts, waited_s=self._waited_s))
+        facts = self._message.lease, self._next, stop, results, described, took_s, self._log.take()
+        self._send(BatchDone(*facts, "", self._waited_s, returned and is_last))
 
 
 def _plain(value: Any) -> Any:

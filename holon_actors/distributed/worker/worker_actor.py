@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
-from holon_actors import __version__
 from holon_actors.actors import Actor, ActorRef, Terminated
+from holon_actors.actors.remote.error_codec import describe
+from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.distributed.kept import DropKept, KeptResults, KeptSent, SendKept
 from holon_actors.distributed.messages import (
     BatchCrashed,
@@ -16,21 +17,27 @@ from holon_actors.distributed.messages import (
     BatchRefused,
     CancelBatch,
     Enlist,
+    RecallBatch,
     RunBatch,
+    SlotsChanged,
     WorkerLeaving,
-    WorkerReady,
 )
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
+from holon_actors.distributed.worker.offers import Offers
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
-from holon_actors.serving import FlowServer
+from holon_actors.errors import HolonError
+from holon_actors.serving import FlowNotServed, FlowServer
 from holon_actors.serving.last_notice import ListPeers
 
 __all__ = ["ACTOR_NAME", "FlowsChanged", "Leave", "WorkerActor"]
 
 ACTOR_NAME = "worker"
 COORDINATOR = "coordinator"
+LOOK_S = 0.1
+
+_AS_LEASED = SlotsChanged(0, 0)
 
 
 class Leave:
@@ -41,6 +48,14 @@ class FlowsChanged:
     """The worker serves other flows than before. No message for the wire."""
 
 
+class _Look:
+    """A timer message, while there are batches: see what coordinators should know."""
+
+
+class _Logged:
+    """A task has logged a line."""
+
+
 class WorkerActor(Actor):
     """Runs batches, several at a time.
 
@@ -48,20 +63,31 @@ class WorkerActor(Actor):
     linked. Those that are gone do not count: a cluster that begins anew begins with low epochs.
     """
 
-    def __init__(self, server: FlowServer, name: str, slots: int, join: Sequence[str]) -> None:
+    def __init__(
+        self,
+        server: FlowServer,
+        name: str,
+        slots: int,
+        join: Sequence[str],
+        labels: tuple[str, ...] = (),
+        kept: KeptResults | None = None,
+    ) -> None:
         self._server = server
-        self._name = name
-        self._slots = slots
+        self._offers = Offers(server, name, slots, labels)
         self._join = join
         self._epochs: dict[ActorRef[Any], int] = {}  # of each coordinator that is linked
+        self._slots: dict[ActorRef[Any], SlotsChanged] = {}  # as told to those that understand it
         self._running: dict[tuple[ActorRef[Any], int], BatchRunner] = {}
         self._leaving = False
-        self._kept = KeptResults()
+        self._will_look = False
+        self._has_sent_logs = False  # since the last look
+        self._kept = KeptResults() if kept is None else kept
         self._capture = LogCapture()
 
     def started(self) -> None:
         """Dial the coordinators that are known."""
-        logging.getLogger().addHandler(self._capture)
+        self._capture.install()
+        self._own = self.ref
         for url in self._join:
             self.spawn(PeerLink, url, COORDINATOR)
 
@@ -72,6 +98,19 @@ class WorkerActor(Actor):
                 self._run(message, sender)
             case CancelBatch(lease=lease) if sender is not None:
                 self._cancel((sender, lease))
+            case RecallBatch(lease=lease) if sender is not None:
+                self._recall((sender, lease))
+            case _Look():
+                self._look()
+            case _Logged():
+                if not self._has_sent_logs:  # else the next look sends it, with others
+                    self._has_sent_logs = True
+                    self._send_logs()
+            case _:
+                self._on_peer(message, sender)
+
+    def _on_peer(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        match message:
             case Enlist(epoch=epoch) if sender is not None:
                 self._obey(epoch, sender)
                 self._offer(sender)
@@ -84,12 +123,14 @@ class WorkerActor(Actor):
             case Leave():
                 self._leave()
             case FlowsChanged():
+                self._offers.forget()
                 for coordinator in self._epochs:
                     self._offer(coordinator)
             case ListPeers():
                 self.reply(list(self._epochs))
             case Terminated(ref=ref):
                 self._epochs.pop(ref, None)
+                self._slots.pop(ref, None)
                 self._forsake(ref)
             case _:
                 self.unhandled(message)
@@ -97,30 +138,28 @@ class WorkerActor(Actor):
     def restarting(self, error: BaseException, message: Any) -> None:
         """Give up the batches, of which the next instance knows nothing."""
         for coordinator, lease in self._running:
-            coordinator.tell(BatchCrashed(lease, repr(error)), self.ref)
+            self._send(coordinator, BatchCrashed(lease, repr(error)))
         self.stopped()
 
     def stopped(self) -> None:
         """Cancel what is left."""
-        logging.getLogger().removeHandler(self._capture)
+        self._capture.uninstall()
         for key in list(self._running):
             self._cancel(key)
 
     def _leave(self) -> None:
         self._leaving = True
         for coordinator in self._epochs:
-            coordinator.tell(WorkerLeaving(), self.ref)
+            self._send(coordinator, WorkerLeaving())
 
     def _offer(self, coordinator: ActorRef[Any]) -> None:
         if self._leaving:
             return
         self._know(coordinator)
-        flows = [
-            [served.name, served.version, not served.flow.meta.at_most_once]
-            for served in self._server.catalog
-        ]
-        ready = WorkerReady(self._name, self._slots, flows, __version__)
-        coordinator.tell(ready, self.ref)
+        self._send(coordinator, self._offers.ready())
+
+    def _send(self, coordinator: ActorRef[Any], message: Any) -> None:
+        tell_always(coordinator, message, self._own)
 
     def _know(self, coordinator: ActorRef[Any]) -> None:
         if coordinator not in self._epochs:
@@ -129,7 +168,11 @@ class WorkerActor(Actor):
 
     def _obey(self, epoch: int, coordinator: ActorRef[Any]) -> bool:
         """Return whether a coordinator leads. Work for those that led before ends."""
+        if len(self._epochs) == 1 and self._epochs.get(coordinator) == epoch:
+            return True
         self._know(coordinator)
+        if epoch > self._epochs[coordinator]:
+            self._slots.pop(coordinator, None)  # it has begun to lead, and knows nothing yet
         if epoch > max(self._epochs.values()):
             for key in list(self._running):
                 self._cancel(key)
@@ -146,33 +189,89 @@ class WorkerActor(Actor):
         if runner is not None:
             runner.cancel()
 
+    def _recall(self, key: tuple[ActorRef[Any], int]) -> None:
+        runner = self._running.get(key)
+        if runner is not None and runner.withdraw():
+            del self._running[key]
+            self._send(key[0], BatchRefused(key[1], "the coordinator has asked for it"))
+
     def _run(self, message: RunBatch, sender: ActorRef[Any]) -> None:
         if not self._obey(message.epoch, sender):
-            sender.tell(
-                BatchRefused(message.lease, "another coordinator is the leader", 1.0), self.ref
+            self._send(
+                sender, BatchRefused(message.lease, "another coordinator is the leader", 1.0)
             )
             return
+        try:
+            served = self._offers.composed(message)
+        except FlowNotServed as error:
+            self._send(sender, BatchRefused(message.lease, str(error)))
+            return
+        except HolonError as error:
+            place = message.lease, message.start, message.start
+            self._send(sender, BatchDone(*place, None, describe(error), 0.0))
+            return
         key = sender, message.lease
-
-        def send(answer: BatchAnswer) -> None:
-            if key not in self._running:
-                return  # cancelled
-            if not isinstance(answer, BatchDone) or answer.took_s is not None:
-                del self._running[key]
-            if message.keep_above is not None and isinstance(answer, BatchDone):
-                answer = self._keep_large(answer, message.keep_above)
-            sender.tell(answer, self.ref)
-
-        runner = self._running[key] = BatchRunner(
-            self._server, message, self.system.loop.time, send, TaskLog(self._capture)
-        )
+        answer = partial(self._answer, key, message.keep_above)
+        log = TaskLog(self._capture, self._on_logged)
+        runner = BatchRunner(self._server, message, self.system.loop.time, answer, log, served)
+        self._running[key] = runner
+        if message.protocol:
+            self._slots.setdefault(sender, _AS_LEASED)
+        self._look_later()
         runner.begin()
+
+    def _answer(
+        self, key: tuple[ActorRef[Any], int], keep_above: int | None, answer: BatchAnswer
+    ) -> None:
+        runner = self._running.get(key)
+        if runner is None:
+            return  # cancelled
+        if not isinstance(answer, BatchDone):
+            if (logged := runner.logged(live=False)) is not None:
+                self._send(key[0], logged)
+        elif keep_above is not None:
+            answer = self._keep_large(answer, keep_above)
+        self._send(key[0], answer)  # if it raises, the runner sends that error
+        if not isinstance(answer, BatchDone) or answer.took_s is not None:
+            del self._running[key]
+
+    def _on_logged(self) -> None:
+        """Have the new lines sent. Called in any thread, also after the end of this actor."""
+        if not self._has_sent_logs and self._own.is_alive:
+            self._own.tell(_Logged())
+
+    def _send_logs(self) -> None:
+        for (coordinator, _), runner in self._running.items():
+            if (logged := runner.logged(live=True)) is not None:
+                self._send(coordinator, logged)
+
+    def _look_later(self) -> None:
+        if not self._will_look:
+            self._will_look = True
+            self.schedule(LOOK_S, _Look())
+
+    def _look(self) -> None:
+        """Send new lines of logs, the tasks that wait behind slow ones, and the use of slots."""
+        self._will_look = self._has_sent_logs = False
+        self._send_logs()
+        for (coordinator, _), runner in self._running.items():
+            if (returned := runner.give_back()) is not None:
+                self._send(coordinator, returned)
+        blocked = self._server.engine.stats().abandoned
+        for coordinator, told in self._slots.items():
+            own = (runner for key, runner in self._running.items() if key[0] == coordinator)
+            slots = SlotsChanged(blocked, sum(runner.nesting.waits > 0 for runner in own))
+            if slots != told:
+                self._slots[coordinator] = slots
+                self._send(coordinator, slots)
+        if self._running or blocked:
+            self._look_later()
 
     def _on_kept(self, message: SendKept | DropKept, sender: ActorRef[Any]) -> None:
         if isinstance(message, DropKept):
             self._kept.drop(message.keys)
         else:
-            sender.tell(KeptSent(message.key, self._kept.get(message.key)), self.ref)
+            self._send(sender, KeptSent(message.key, self._kept.get(message.key)))
 
     def _keep_large(self, answer: BatchDone, most: int) -> BatchDone:
         """Keep a result here that has more than so many bytes, and return the answer without it."""

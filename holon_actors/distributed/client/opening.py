@@ -1,0 +1,100 @@
+"""Begins a job whose input is all there, and sends the input."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from holon_actors.distributed.client.client_actor import Contact
+from holon_actors.distributed.client.feeder import BYTES_AHEAD
+from holon_actors.distributed.client.input_check import InputCheck
+from holon_actors.distributed.client.open_job import OpenedJob
+from holon_actors.distributed.client.pieces import packed_items, packed_others, slice_size
+from holon_actors.distributed.client.snapshots import snapshot
+from holon_actors.distributed.packed import Packed, detached
+from holon_actors.distributed.slices import check_partitionable, sliced
+from holon_actors.errors import ConfigError
+
+__all__ = ["send_job"]
+
+
+async def send_job(
+    contact: Contact, job: OpenedJob, data: Any, partition: str | None, check: InputCheck | None
+) -> None:
+    """Send a job with its input. Raises `FlowInputError` and `CodecError`, which name the task."""
+    if partition is not None:
+        await _send_slices(contact, job, data, partition, check)
+        return
+    if job.opened.each:
+        await _send_items(contact, job, data, check)
+        return
+    if check is not None:
+        check.items([data], 0)
+    ((value, _),) = packed_items([data], 0, job.opened.flow)
+    if not contact.may_send:
+        await contact.wait_to_send(job)
+    contact.open(job)
+    contact.send_input(job, _own(job, value), 1, complete=True)
+
+
+async def _send_items(
+    contact: Contact, job: OpenedJob, data: Any, check: InputCheck | None
+) -> None:
+    if not isinstance(data, Iterable) or isinstance(data, str | bytes | Mapping):
+        raise ConfigError(f"each=True: expected a list of items, got a {type(data).__name__}")
+    items = data if type(data) is list else list(map(snapshot, data))
+    if check is not None:
+        check.items(items, 0)
+    size, _ = slice_size(items, len(items)) if items else (1, 0)
+    await _send_pieces(contact, job, items, len(items), size)
+
+
+async def _send_slices(
+    contact: Contact, job: OpenedJob, data: Any, partition: str, check: InputCheck | None
+) -> None:
+    others = None
+    if isinstance(data, dict) and partition in data:
+        others = {name: value for name, value in data.items() if name != partition}
+        data = data[partition]
+    count = check_partitionable(data, partition)
+    if check is not None:
+        check.partition(partition, data, others)
+    size, task_bytes = slice_size(data, count) if count else (1, 0)
+    job.opened = replace(
+        job.opened,
+        slice_of=partition,
+        others=_own(job, packed_others(others, job.opened.flow)) if others else None,
+        task_bytes=task_bytes,
+    )
+    await _send_pieces(contact, job, data, count, size)
+
+
+async def _send_pieces(contact: Contact, job: OpenedJob, data: Any, count: int, size: int) -> None:
+    await contact.wait_to_send(job)
+    contact.open(job)
+    for start in range(0, count, size):
+        while _is_ahead(job, size):
+            job.changed.clear()
+            await contact.wait_changed(job)
+        if job.ended is not None:
+            return
+        if not contact.may_send:
+            await contact.wait_to_send(job)
+        for value, length in packed_items(
+            sliced(data, start, start + size), start, job.opened.flow
+        ):
+            contact.send_input(job, _own(job, value), length)
+    contact.send(job.input_of(None, 0, complete=True))
+
+
+def _is_ahead(job: OpenedJob, piece: int) -> bool:
+    """Return whether enough input is on its way. A submitted job begins only once it has all."""
+    if job.opened.durable or job.ended is not None or job.input_bytes <= BYTES_AHEAD:
+        return False
+    return job.sent - job.received.count > piece * (job.slots or 0)
+
+
+def _own(job: OpenedJob, value: Packed) -> Packed:
+    """Return input that the caller of `submit` cannot change afterwards."""
+    return detached(value) if value.buffers and job.opened.durable else value
