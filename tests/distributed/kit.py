@@ -8,24 +8,37 @@ from typing import Any
 
 from holon_actors import ActorSystem, Engine
 from holon_actors.distributed import Coordinator, SchedulingSettings, Worker
+from holon_actors.runtime.nesting import current_execution
 from holon_actors.testing import Simulation
 
-__all__ = ["Scenario", "run_cluster", "working"]
+__all__ = ["Scenario", "run_cluster", "this_worker", "working"]
 
 Scenario = Callable[[Simulation, Coordinator], Awaitable[None]]
 
 
-def working(flows: Sequence[Any], slots: int = 2) -> Callable[[ActorSystem], Awaitable[None]]:
-    """Return what a node does that is a worker."""
+def working(
+    flows: Sequence[Any], slots: int = 2, **options: Any
+) -> Callable[[ActorSystem], Awaitable[None]]:
+    """Return what a node does that is a worker. `options` are those of `Worker`."""
 
     async def work(system: ActorSystem) -> None:
-        engine = Engine(max_concurrency=slots, system=system)
+        engine = Engine(max_concurrency=slots, system=system, name=system.name)
         worker = Worker(
-            flows=flows, max_concurrency=slots, engine=engine, name=system.name, system=system
+            flows=flows,
+            max_concurrency=slots,
+            engine=engine,
+            name=system.name,
+            system=system,
+            **options,
         )
         await worker.start()
 
     return work
+
+
+def this_worker() -> str:
+    """Return the name of the worker that runs the calling task."""
+    return current_execution.get().host.name
 
 
 def run_cluster(

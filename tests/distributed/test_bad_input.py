@@ -115,13 +115,13 @@ def test_input_that_cannot_be_sent_names_the_task() -> None:
 
 
 def test_what_is_too_large_for_a_link_names_the_task_and_the_worker() -> None:
-    size = 300 * 2**20
+    size = 3 * 2**30  # zeros that are never read take no memory
 
     async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
-        with pytest.raises(CodecError, match=f"{size} bytes at once") as error:
+        with pytest.raises(CodecError, match=f"{size} bytes") as error:
             await coordinator.execute("grow", bytes(size))
         assert "input of task 0 of flow 'grow'" in notes(error)
-        with pytest.raises(CodecError, match=f"{size} bytes at once") as error:
+        with pytest.raises(CodecError, match=f"{size} bytes") as error:
             await coordinator.execute(grow, size)
         assert "task 0 of flow 'grow', on worker w" in notes(error)
 

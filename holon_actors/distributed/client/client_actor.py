@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
 from weakref import WeakValueDictionary
@@ -62,6 +62,8 @@ class Contact:
         self.jobs: dict[str, OpenedJob] = {}  # that have not ended
         self._ended: WeakValueDictionary[str, OpenedJob] = WeakValueDictionary()  # in use still
         self.unreachable: dict[str, str] = {}
+        self.busy: set[str] = set()  # addresses of coordinators that run, but have not responded
+        self._asking: dict[asyncio.Timeout, None] = {}  # ends the asks of a former leader
 
     def new_id(self) -> str:
         """Return an id for a job."""
@@ -92,31 +94,36 @@ class Contact:
     async def wait_to_send(self, job: OpenedJob) -> None:
         """Wait until `may_send`. Raises as `wait_changed` does."""
         opened = job.opened
-        patience_s = FIND_S if opened.durable or opened.timeout_s is None else opened.timeout_s
+        is_short = not opened.durable and opened.timeout_s is not None and opened.timeout_s < FIND_S
         while not self.may_send:
-            await self.find(max(0.0, min(FIND_S, patience_s)))
-            assert self.leader is not None
             try:
                 async with asyncio.timeout_at(job.until):
-                    await wait_room(self.leader)
+                    await self.find(opened.timeout_s if is_short else None)
+                    assert self.leader is not None
+                    await self._of_leader(wait_room(self.leader))
                     await asyncio.sleep(0)  # if the link is lost, the actor hears of it
             except TimeoutError:
                 raise JobTimeout(opened.overdue()) from None
 
-    async def find(self, timeout: float = FIND_S) -> None:
-        """Wait until a coordinator leads. Raises `CoordinatorUnreachable`."""
-        if self.is_found:
-            return
-        try:
-            async with asyncio.timeout(timeout):
-                while not self.found.is_set():  # a leader may be lost before this task wakes up
-                    await self.found.wait()
-        except TimeoutError:
-            reasons = "; ".join(f"{url}: {why}" for url, why in self.unreachable.items())
-            text = f"no leading coordinator found: {reasons or 'no reachable one is the leader'}"
-            raise CoordinatorUnreachable(text) from None
+    async def find(self, timeout: float | None = None) -> None:
+        """Wait until a coordinator leads. Raises `CoordinatorUnreachable` after `timeout`, or
+        without one after `FIND_S` unless a coordinator is busy.
+        """
+        while not self.found.is_set():  # a leader may be lost before this task wakes up
+            try:
+                async with asyncio.timeout(FIND_S if timeout is None else timeout):
+                    while not self.found.is_set():
+                        await self.found.wait()
+            except TimeoutError:
+                if timeout is not None or not self.busy:
+                    raise self._unreachable() from None
         if self.is_stopped:
             raise _stopped()
+
+    def _unreachable(self) -> CoordinatorUnreachable:
+        reasons = "; ".join(f"{url}: {why}" for url, why in self.unreachable.items())
+        text = f"no leading coordinator found: {reasons or 'no reachable one is the leader'}"
+        return CoordinatorUnreachable(text)
 
     async def wait_changed(self, job: OpenedJob) -> None:
         """Wait until `job.changed` is set. Raises `CoordinatorUnreachable` if no coordinator leads
@@ -166,12 +173,37 @@ class Contact:
             leader = self.leader
             assert leader is not None
             try:
-                answer = await leader.ask(question, timeout)
+                answer = await self._of_leader(leader.ask(question, timeout))
             except (ActorStopped, NodeUnreachable):
                 answer = NotLeading()
             if not isinstance(answer, NotLeading):
                 return answer
             await asyncio.sleep(AGAIN_S)  # the client's actor hears of it too
+
+    async def _of_leader(self, waiting: Awaitable[Any]) -> Any:
+        """Return the result of `waiting`, or `NotLeading` as soon as another coordinator leads. The
+        former leader may be busy, and then its link stays up.
+        """
+        limit = asyncio.timeout(None)
+        try:
+            async with limit:
+                self._asking[limit] = None
+                return await waiting
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            return NotLeading()
+        finally:
+            self._asking.pop(limit, None)
+
+    def change_leader(self, leader: ActorRef[Any]) -> None:
+        """Send everything to this coordinator from now on."""
+        if leader != self.leader:
+            asking, self._asking = self._asking, {}
+            for limit in asking:
+                limit.reschedule(asyncio.get_running_loop().time())
+        self.leader = leader
+        self.found.set()
 
     def job(self, job_id: str) -> OpenedJob | None:
         """Return a job that this client knows."""
@@ -270,9 +302,11 @@ class ClientActor(Actor):
                 self._warn(text)
             case Linked(url=url, ref=ref):
                 contact.unreachable.pop(url, None)
+                contact.busy.discard(url)
                 self._greet(ref)
-            case NotLinked(url=url, reason=reason):
+            case NotLinked(url=url, reason=reason, busy=busy):
                 contact.unreachable[url] = reason
+                (contact.busy.add if busy else contact.busy.discard)(url)
             case CoordinatorAddresses(urls=urls):
                 if self._local is None:  # a coordinator's own client knows them
                     self._dial(urls)
@@ -335,8 +369,7 @@ class ClientActor(Actor):
         contact = self._contact
         if leader != contact.leader:
             self.watch(leader)  # the reference that was dialled is another one
-        contact.leader = leader
-        contact.found.set()
+        contact.change_leader(leader)
         for job in list(contact.jobs.values()):
             if is_new and job.may_run and not job.opened.repeatable and not job.opened.durable:
                 error = describe(OutcomeUnknown(job.opened.flow))

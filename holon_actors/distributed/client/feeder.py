@@ -51,9 +51,11 @@ class Feeder:
                 part = result = None  # they may be large
             self._feed(reader_waits=True)
             if job.is_over:
-                job.check()
+                if job.ended is not None and job.ended.task is not None:
+                    job.check()  # of an earlier item
                 if self._input_error is not None:
                     raise self._input_error
+                job.check()
                 return
             await self._contact.wait_changed(job)
 

@@ -46,7 +46,7 @@ async def _send_items(
     items = data if type(data) is list else list(map(snapshot, data))
     if check is not None:
         check.items(items, 0)
-    size, _ = slice_size(items, len(items)) if items else (1, 0)
+    size, _ = slice_size(items, len(items), job.opened.flow) if items else (1, 0)
     await _send_pieces(contact, job, items, len(items), size)
 
 
@@ -60,7 +60,7 @@ async def _send_slices(
     count = check_partitionable(data, partition)
     if check is not None:
         check.partition(partition, data, others)
-    size, task_bytes = slice_size(data, count) if count else (1, 0)
+    size, task_bytes = slice_size(data, count, job.opened.flow) if count else (1, 0)
     job.opened = replace(
         job.opened,
         slice_of=partition,

@@ -14,6 +14,7 @@ from holon_actors.distributed.worker.offers import code_of
 from holon_actors.flows import Flow, flow
 from holon_actors.flows.as_data import composition_of
 from holon_actors.flows.requirements import labels_of
+from holon_actors.serving.hinted_classes import allow_hinted_classes
 
 __all__ = ["Target", "target_of"]
 
@@ -47,6 +48,7 @@ def target_of(served: Any, *, sends_code: bool) -> Target:
 def _target_of(served: Any, sends_code: bool) -> Target:
     made = served if isinstance(served, Flow) else flow(served)
     meta = made.meta
+    allow_hinted_classes(made)
     requires = sorted(labels_of(made)) or None
     # An invalid item of such a flow is a result like any other error.
     check = None if made.body.kind == "result" == meta.name else InputCheck(made)

@@ -12,14 +12,12 @@ from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.kept import KeptSent, ReadKept
 from holon_actors.distributed.messages import (
+    PROTOCOL,
     AddInput,
     BatchCrashed,
     BatchDone,
-    PROTOCOL,
     BatchLogged,
     BatchRefused,
-    SlotsChanged,
-    TasksReturned,
     CancelJob,
     ClientHello,
     CoordinatorAddresses,
@@ -27,6 +25,8 @@ from holon_actors.distributed.messages import (
     FollowJob,
     Leading,
     OpenJob,
+    SlotsChanged,
+    TasksReturned,
     WorkerLeaving,
     WorkerReady,
 )
@@ -90,6 +90,7 @@ class CoordinatorActor(Actor):
         self._workers: dict[ActorRef[Any], WorkerReady] = {}
         self._clients: dict[ActorRef[Any], None] = {}
         self.unreachable: dict[str, str] = {}  # workers that are dialled, with the reason
+        self._busy: set[str] = set()  # those of them that run, but have not responded yet
         self._drained: asyncio.Event | None = None  # during a drain
 
     def started(self) -> None:
@@ -129,7 +130,7 @@ class CoordinatorActor(Actor):
                 self._drain(done)
             case _Tick():
                 if self._runner is not None:
-                    self._runner.tick()
+                    self._runner.tick(expects_workers=bool(self._busy))
             case DescribeJob() | DescribeJobs() | ReadKept():
                 self._on_question(message)
             case _:
@@ -168,7 +169,10 @@ class CoordinatorActor(Actor):
                 runner.kept.read(message, self.defer_reply().send)
 
     def _on_link(self, message: Linked | NotLinked) -> None:
+        self._busy.discard(message.url)
         if isinstance(message, NotLinked):
+            if message.busy:
+                self._busy.add(message.url)
             self.unreachable[message.url] = message.reason
             return
         self.unreachable.pop(message.url, None)

@@ -354,8 +354,9 @@ class JobRunner:
         if job.code != lease.job.code:
             self._note_code(job, lease.job.code or "")
         is_durable = job.opened.durable
-        keep_above = KEEP_ABOVE if lease.may_repeat and is_durable else None
-        batch = job.batch_of(lease, self._epoch, lease.began, keep_above)
+        # What cannot be made again stays at its worker only if the store has no room for it.
+        keep_above = KEEP_ABOVE if lease.may_repeat else self._store.result_bytes_max
+        batch = job.batch_of(lease, self._epoch, lease.began, keep_above if is_durable else None)
         if lease.may_repeat or not is_durable:
             self._send_batch(job, lease, batch)
             return
@@ -512,8 +513,10 @@ class JobRunner:
 
     # --- time ---
 
-    def tick(self) -> None:
-        """Look for what has taken too long. To be called several times a second."""
+    def tick(self, *, expects_workers: bool = False) -> None:
+        """Look for what has taken too long. To be called several times a second. While the
+        coordinator `expects_workers` that are busy, no job fails for the lack of one.
+        """
         now = self._clock()
         self._forget_ended()
         for ref, name in self._workers.names.items():
@@ -528,7 +531,7 @@ class JobRunner:
             if job.tasks is not None and not job.tasks.work.whole.workers:
                 text += f"; {self._workers.no_workers(job.needs)}"
             self._fail(job, described(JobTimeout(text)), None, "")
-        for job in self._watch.starved(now, self._workers.patience_s):
+        for job in () if expects_workers else self._watch.starved(now, self._workers.patience_s):
             self._fail(job, described(self._workers.no_workers(job.needs)), None, "")
 
     def _forget_ended(self) -> None:

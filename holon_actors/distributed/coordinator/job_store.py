@@ -13,6 +13,8 @@ __all__ = ["JobStore", "MemoryJobStore"]
 class JobStore(Protocol):
     """Keeps the job table. A change counts once it is committed."""
 
+    result_bytes_max: int | None  # of one change
+
     @property
     def table(self) -> JobTable: ...
 
@@ -25,6 +27,8 @@ class JobStore(Protocol):
 
 class MemoryJobStore:
     """Keeps jobs as long as the coordinator lives."""
+
+    result_bytes_max: int | None = None
 
     def __init__(self) -> None:
         self.table = JobTable()

@@ -66,6 +66,8 @@ class ReplicatedStore:
             listed = ", ".join(consensus.members)
             raise ConfigError(f"Consensus(members=...): {own} is not among {listed}")
         self.others = tuple(url for name, url in addresses.items() if name != self._own)
+        entry_bytes = (consensus.settings or RaftSettings()).core.proposal_bytes_max
+        self.result_bytes_max: int | None = entry_bytes * 3 // 4
         self._machine = JobMachine()
         self._system = system
         self._group = RaftGroup(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from dataclasses import replace
 from typing import Any
 
@@ -9,10 +10,12 @@ import pytest
 
 from holon_actors.distributed.consensus import NewerFormat
 from holon_actors.distributed.consensus.machines import StateMismatch
+from holon_actors.distributed.coordinator import stored_jobs
 from holon_actors.distributed.coordinator.job_machine import JobMachine
 from holon_actors.distributed.coordinator.job_table import (
     Change,
     JobAccepted,
+    JobFinished,
     StoredResults,
     TasksDone,
 )
@@ -106,3 +109,32 @@ def test_changes_of_a_coordinator_that_leads_no_longer_do_not_count() -> None:
     assert machine.apply(accepted)
     assert not machine.apply(replace(changes()[5], epoch=6))
     assert not machine.table.jobs["running"].done.count
+
+
+def finished(count):
+    machine = JobMachine()
+    for number in range(count):
+        job = f"job {number}"
+        pieces = [AddInput(job, 0, 1, pack([number]), complete=True)]
+        results = StoredResults(0, 1, [(0, 1)], pack([-number]))
+        accepted = JobAccepted(OpenJob(job, "negate", durable=True), pieces, float(number))
+        for change in (accepted, TasksDone(job, results), JobFinished(job, "done", None, 5.0)):
+            machine.apply(Change(1, change))
+    return machine
+
+
+def test_old_finished_jobs_are_no_work_for_the_garbage_collector_and_are_read_as_before(
+    monkeypatch,
+):
+    monkeypatch.setattr(stored_jobs, "_RECENT", 10)
+    finished(20)
+    gc.collect()
+    before = len(gc.get_objects())
+    machine = finished(500)
+    gc.collect()
+    assert len(gc.get_objects()) - before < 500
+    for table in (machine.table, restored(list(machine.snapshot_parts())).table):
+        assert [unpack(job.results[0].results) for job in table.jobs.values()] == [
+            [-number] for number in range(500)
+        ]
+        assert (table.jobs["job 3"].status, list(table.jobs["job 3"].done)) == ("done", [(0, 1)])

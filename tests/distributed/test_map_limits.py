@@ -1,0 +1,191 @@
+"""What a map yields before an error, and what it holds in memory."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from dataclasses import dataclass
+
+import numpy as np
+import pytest
+
+from holon_actors import ConfigError, flow
+from holon_actors.distributed import PoisonTask
+from holon_actors.distributed.client import feeder
+from holon_actors.distributed.client.snapshots import snapshot
+from holon_actors.flows import FlowInputError
+from tests.distributed.kit import run_cluster, this_worker
+
+
+@flow
+async def load(number: int) -> int:
+    if number in (7, 9):
+        await asyncio.sleep(1.0 if number == 7 else 0.0)
+        raise ValueError(f"bad row {number}")
+    await asyncio.sleep(5.0 if number == 2 else 0.3)
+    return number
+
+
+@flow
+async def total(values) -> float:
+    return float(np.sum(values["rows"] if isinstance(values, dict) else values))
+
+
+async def until_error(results, kind):
+    found = []
+    with pytest.raises(kind) as raised:
+        async for each in results:
+            found.append(each)
+    return found, raised.value
+
+
+def test_an_ordered_map_yields_all_results_before_its_first_failed_task():
+    async def scenario(sim, coordinator):
+        found, error = await until_error(coordinator.map(load, range(1_000)), ValueError)
+        assert (found, str(error)) == (list(range(7)), "bad row 7")
+        assert await coordinator.jobs() == []
+
+    run_cluster(scenario, [load], slots=4)
+
+
+def test_an_ordered_map_yields_all_results_before_a_task_that_kills_its_workers():
+    sims = []
+
+    @flow
+    async def deadly(number: int) -> int:
+        if number == 3:
+            asyncio.get_running_loop().call_soon(sims[0].kill, this_worker())
+        await asyncio.sleep(60.0 if number == 1 else 0.1)
+        return number
+
+    async def scenario(sim, coordinator):
+        sims.append(sim)
+        found, _ = await until_error(coordinator.map(deadly, range(5)), PoisonTask)
+        assert found == [0, 1, 2]
+
+    run_cluster(scenario, [deadly], workers=5, slots=1)
+
+
+def failing_source():
+    yield from range(5)
+    raise OSError("the file ends here")
+
+
+async def failing_async_source():
+    for each in failing_source():
+        yield each
+
+
+@pytest.mark.parametrize(
+    ("items", "kind"),
+    [
+        (failing_source, OSError),
+        (failing_async_source, OSError),
+        (lambda: [0, 1, 2, 3, 4, "five", 6], FlowInputError),
+    ],
+)
+def test_an_error_in_the_input_comes_after_the_results_before_it(items, kind):
+    async def scenario(sim, coordinator):
+        found, _ = await until_error(coordinator.map(load, items()), kind)
+        assert found == [0, 1, 2, 3, 4]
+
+    run_cluster(scenario, [load])
+
+
+@pytest.mark.parametrize("size", [4, 100_000])
+@pytest.mark.parametrize("wrapped", [lambda rows: rows, lambda rows: {"rows": rows}])
+def test_a_generator_may_refill_one_array(size, wrapped):
+    def blocks():
+        block = np.empty(size)
+        item = wrapped(block)
+        for number in range(40):
+            block[:] = number
+            yield item
+
+    async def scenario(sim, coordinator):
+        expected = [float(number * size) for number in range(40)]
+        assert [x async for x in coordinator.map(total, blocks())] == expected
+        assert await coordinator.execute(total, blocks(), each=True) == expected
+
+    run_cluster(scenario, [total])
+
+
+def test_the_input_of_a_submitted_job_may_be_changed_afterwards():
+    async def scenario(sim, coordinator):
+        await coordinator.submit(load, 2)  # takes the only slot
+        block = np.ones(100_000)
+        job = await coordinator.submit(total, block)
+        block[:] = 0
+        assert await job == 100_000
+
+    run_cluster(scenario, [total, load], workers=1, slots=1)
+
+
+def test_a_snapshot_does_not_change_with_its_item():
+    @dataclass(frozen=True)
+    class Frame:
+        pixels: bytearray
+
+    pixels, row = bytearray(b"a"), [1]
+    copied = snapshot((Frame(pixels), {"row": row}, memoryview(pixels)))
+    pixels[0], row[0] = 0, 0
+    assert copied == (Frame(bytearray(b"a")), {"row": [1]}, b"a")
+    row.append(row)
+    assert snapshot(row) is row
+
+
+def test_large_results_use_all_slots_and_no_more_wait_for_a_slow_reader(monkeypatch):
+    monkeypatch.setattr(feeder, "BYTES_AHEAD", 10_000)
+    begun = []
+
+    @flow
+    async def render(number: int) -> bytes:
+        begun.append(number)
+        await asyncio.sleep(1.0)
+        return bytes(50_000)
+
+    async def scenario(sim, coordinator):
+        async with aclosing(coordinator.map(render, range(1_000))) as results:
+            await anext(results)
+            await asyncio.sleep(100.0)
+            assert len(begun) <= 2 * 4
+            began = sim.time()
+            for _ in range(47):
+                await anext(results)
+            assert sim.time() - began < 11
+
+    run_cluster(scenario, [render], workers=2, slots=2)
+
+
+def test_a_map_of_long_tasks_uses_all_slots_before_its_first_result():
+    async def scenario(sim, coordinator):
+        began = sim.time()
+        assert len([x async for x in coordinator.map(load, [2] * 60)]) == 60
+        assert sim.time() - began < 6
+
+    run_cluster(scenario, [load], workers=2, slots=30)
+
+
+def test_each_needs_items_and_excludes_a_partition():
+    async def scenario(sim, coordinator):
+        assert await coordinator.execute(load, [], each=True) == []
+        assert await (await coordinator.submit(load, (), each=True)) == []
+        with pytest.raises(ConfigError, match="expected a list of items, got a str"):
+            await coordinator.execute(load, "123", each=True)
+        with pytest.raises(ConfigError, match="mutually exclusive"):
+            await coordinator.execute(load, [1], each=True, partition="number")
+
+    run_cluster(scenario, [load])
+
+
+def test_large_results_of_submitted_items_are_read_from_their_workers():
+    @flow
+    async def render(number: int) -> bytes:
+        return bytes([number]) * 100_000
+
+    async def scenario(sim, coordinator):
+        job = await coordinator.submit(render, range(40), each=True)
+        assert [each[0] for each in await job] == list(range(40))
+        assert any(each.kept for each in coordinator._store.table.jobs[job.id].results)
+
+    run_cluster(scenario, [render])
