@@ -89,6 +89,7 @@ def command(
             bind=bind,
             strategy=strategy,
             consensus=consensus,
+            wait_for_workers=options["wait_for_workers"],
             name=name or "coordinator",
             **peer_arguments(options),
         )

@@ -36,7 +36,7 @@ _NAME = re.compile(r"[A-Za-z0-9][\w.-]*")
 _STATE = "cluster.json"
 _ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')  # a flow file may print, too
 _PATIENT = ("--drain-timeout", "3650d")  # `stop` has a limit of its own, and `restart` wants none
-_RETIRED_S = 5.0  # how long `restart` waits for the old workers, which exit by themselves
+_RETIRED_S = 3.0  # how long `restart` waits for the old workers, which exit by themselves
 
 
 @dataclass(frozen=True)

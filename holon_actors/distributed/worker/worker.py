@@ -134,9 +134,8 @@ class Worker(FlowHost):
         runnable = [served for served in self._catalog if self._has_labels_of(served)]
         await self._start_engine(served.flow for served in runnable)
         server = self._new_server(runnable)
-        self._actor = self.system.spawn(
-            WorkerActor, server, self.name, self._slots, self._join, name=ACTOR_NAME
-        )
+        facts = self.name, self._slots, self._join, self.labels, self._kept
+        self._actor = self.system.spawn(WorkerActor, server, *facts, name=ACTOR_NAME)
         self._gil_watch.start()
         self._begin(server)
 
