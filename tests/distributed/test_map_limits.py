@@ -33,9 +33,13 @@ async def total(values) -> float:
 
 async def until_error(results, kind):
     found = []
+
+    async def read():
+        while True:
+            found.append(await anext(results))
+
     with pytest.raises(kind) as raised:
-        async for each in results:
-            found.append(each)
+        await read()
     return found, raised.value
 
 
@@ -54,8 +58,8 @@ def test_an_ordered_map_yields_all_results_before_a_task_that_kills_its_workers(
     @flow
     async def deadly(number: int) -> int:
         if number == 3:
-            asyncio.get_running_loop().call_soon(sims[0].kill, this_worker())
-        await asyncio.sleep(60.0 if number == 1 else 0.1)
+            asyncio.get_running_loop().call_soon(sims[0].crash, this_worker())
+        await asyncio.sleep(15.0 if number == 1 else 0.1)
         return number
 
     async def scenario(sim, coordinator):

@@ -10,6 +10,7 @@ import pytest
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.distributed import Coordinator, NoWorkers
+from holon_actors.distributed.client import client_actor
 from holon_actors.flows import Err, FlowInputError, Ok
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster, this_worker, working
@@ -64,6 +65,12 @@ def run_with(scenario, workers, **options):
 
 async def collect(results):
     return [each async for each in results]
+
+
+@pytest.fixture(autouse=True)
+def _client_log(monkeypatch):
+    """A simulation hides the records of Holon's own loggers."""
+    monkeypatch.setattr(client_actor, "_log", logging.getLogger("client"))
 
 
 def warnings(caplog):
@@ -152,7 +159,7 @@ def test_a_job_whose_code_is_gone_continues_with_a_warning(caplog):
     async def scenario(sim, coordinator):
         job = await coordinator.submit(old_price, [1] * 20, each=True)
         await asyncio.sleep(2.5)
-        sim.kill("old")
+        sim.crash("old")
         assert await job == [2] * 4 + [300] * 16
         log = [line.text for line in (await coordinator.describe(job.id)).log]
         assert sum("continues with different code" in text for text in log) == 1
@@ -186,10 +193,10 @@ def test_a_client_is_warned_that_the_flow_of_that_name_is_from_another_module(ca
 def test_a_submitted_job_waits_through_a_slow_restart_of_its_only_worker():
     async def scenario(sim, coordinator):
         running = await coordinator.submit(where, 10.0)
-        sim.kill("only")
+        sim.crash("only")
         await asyncio.sleep(5.0)
         later = await coordinator.submit(where, 0.0)
-        await asyncio.sleep(120.0)
+        await asyncio.sleep(40.0)
         sim.restart("only")
         assert [await running, await later] == ["only", "only"]
 
@@ -198,14 +205,14 @@ def test_a_submitted_job_waits_through_a_slow_restart_of_its_only_worker():
 
 @pytest.mark.parametrize("given_to", ["job", "coordinator"])
 def test_wait_for_workers_is_how_long_a_job_waits(given_to):
-    wait = {"wait_for_workers": 3_600}
+    wait = {"wait_for_workers": 100}
     options = wait if given_to == "job" else {}
 
     async def scenario(sim, coordinator):
         began = sim.time()
         with pytest.raises(NoWorkers):
             await coordinator.execute(inverse, 1, **options)
-        assert 3_600 <= sim.time() - began < 3_601
+        assert 100 <= sim.time() - began < 101
         with pytest.raises(ConfigError, match="wait_for_workers=-1"):
             await coordinator.execute(inverse, 1, wait_for_workers=-1)
 

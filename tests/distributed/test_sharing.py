@@ -157,7 +157,7 @@ def test_a_task_that_waits_for_the_limit_of_its_flow_moves_to_an_idle_worker():
     single = flow(nap, name="single", max_concurrency=1)
 
     async def scenario(sim, coordinator):
-        sim.kill("w2")
+        sim.crash("w2")
         await asyncio.sleep(3.0)
         jobs = [await coordinator.submit(single, 60.0) for _ in range(2)]
         sim.restart("w2")
@@ -168,7 +168,7 @@ def test_a_task_that_waits_for_the_limit_of_its_flow_moves_to_an_idle_worker():
 
 def test_tasks_with_one_key_stay_with_their_worker_until_it_is_gone():
     async def scenario(sim, coordinator):
-        sim.kill("w3")
+        sim.crash("w3")
         await asyncio.sleep(3.0)
 
         async def owners():
@@ -186,7 +186,7 @@ def test_tasks_with_one_key_stay_with_their_worker_until_it_is_gone():
         await asyncio.sleep(5.0)
         assert await owners() == before
         waiting = [await coordinator.submit(nap, 5.0, hash_key="a") for _ in range(3)]
-        sim.kill(before["a"])
+        sim.crash(before["a"])
         (heir,) = set(await asyncio.gather(*waiting))
         assert heir != before["a"]
 

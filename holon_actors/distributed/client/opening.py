@@ -14,6 +14,7 @@ from holon_actors.distributed.client.pieces import packed_items, packed_others, 
 from holon_actors.distributed.client.snapshots import snapshot
 from holon_actors.distributed.packed import Packed, detached
 from holon_actors.distributed.slices import check_partitionable, sliced
+from holon_actors.distributed.table_slices import library_of
 from holon_actors.errors import ConfigError
 
 __all__ = ["send_job"]
@@ -53,13 +54,16 @@ async def _send_items(
 async def _send_slices(
     contact: Contact, job: OpenedJob, data: Any, partition: str, check: InputCheck | None
 ) -> None:
-    others = None
+    whole, others = data, None
     if isinstance(data, dict) and partition in data:
         others = {name: value for name, value in data.items() if name != partition}
         data = data[partition]
     count = check_partitionable(data, partition)
     if check is not None:
         check.partition(partition, data, others)
+    if not count and job.reduce is None and library_of(data) is not None:
+        await send_job(contact, job, whole, None, check)  # only the flow knows its result's columns
+        return
     size, task_bytes = slice_size(data, count, job.opened.flow) if count else (1, 0)
     job.opened = replace(
         job.opened,

@@ -6,23 +6,32 @@ of the garbage collector, which stops the coordinator. So those that cannot chan
 
 from __future__ import annotations
 
+import marshal
 from collections import deque
 from collections.abc import Iterator, MutableMapping
+from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
+from operator import attrgetter
 from typing import Any
-
-from holon_transports import CodecError
 
 from holon_actors.actors import message
 from holon_actors.distributed.messages import AddInput, OpenJob, Results
-from holon_actors.distributed.packed import Packed, pack, size_of, unpack
-from holon_actors.distributed.reports import JobTrace, LogLine
+from holon_actors.distributed.packed import Packed, size_of
+from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import Span, Spans
 
 __all__ = ["StoredJob", "StoredJobs", "StoredResults"]
 
 _RECENT = 1_000  # finished jobs that stay objects, as they may be read soon
 _ENCODED_MAX = 2**14  # bytes of results; there are few jobs with more
+
+_FOR_TASKS = ("others", "context", "code", "composition")
+_OPENED = [each.name for each in fields(OpenJob) if each.name not in _FOR_TASKS]
+_OWN = ("accepted_at", "total", "status", "error", "finished_at", "task", "worker", "logged")
+_OF_OPENED, _OF_JOB = attrgetter(*_OPENED), attrgetter(*_OWN)
+_OF_TRACE = attrgetter("queued_s", "running_s", "transfer_s", "retries")
+_OF_SHARE = attrgetter("worker", "tasks", "running_s")
+_OF_LINE = attrgetter("at", "level", "logger", "text", "worker")
 
 _Encoded = tuple[float, int, bytes]  # when it ended, the size of its results, and the job
 
@@ -115,14 +124,9 @@ class StoredJobs(MutableMapping[str, StoredJob]):
         if not isinstance(job, StoredJob) or job.finished_at is None or job.input:
             return  # with its input it may run again
         size = job.result_bytes()
-        if size > _ENCODED_MAX or any(each.kept for each in job.results):
-            return
-        try:
-            packed = pack(job.parts())
-        except CodecError:  # it has the code of its flow, for a backend
-            return
-        if not packed.buffers:
-            self._jobs[job_id] = job.finished_at, size, packed.content
+        if size <= _ENCODED_MAX and all(map(_is_plain, job.results)):
+            with suppress(ValueError):  # a text is of a subclass of str
+                self._jobs[job_id] = job.finished_at, size, _encoded(job)
 
     def changeable(self, job_id: str) -> StoredJob | None:
         """Return a job, unless it is known that it cannot change."""
@@ -170,5 +174,32 @@ class StoredJobs(MutableMapping[str, StoredJob]):
         return len(self._jobs)
 
 
+def _is_plain(results: StoredResults) -> bool:
+    return results.results is not None and not results.results.buffers
+
+
+def _encoded(job: StoredJob) -> bytes:
+    """Return a finished job without what only its tasks needed. It never leaves this process."""
+    trace = job.trace
+    shares = [] if trace is None else [_OF_SHARE(share) for share in trace.workers]
+    results = [
+        (each.start, each.stop, each.fresh, each.results and each.results.content, each.code)
+        for each in job.results
+    ]
+    nested = _OF_OPENED(job.opened), list(job.done), results, list(map(_OF_LINE, job.log))
+    return marshal.dumps((*nested, trace and _OF_TRACE(trace), shares, _OF_JOB(job)))
+
+
 def _decoded(job: StoredJob | _Encoded) -> StoredJob:
-    return StoredJob.from_parts(unpack(Packed(job[2]))) if isinstance(job, tuple) else job
+    if isinstance(job, StoredJob):
+        return job
+    opened, done, results, log, trace, shares, own = marshal.loads(job[2])  # noqa: S302  # its own
+    return StoredJob(
+        OpenJob(**dict(zip(_OPENED, opened, strict=True))),
+        [],
+        done=Spans(done),
+        results=[StoredResults(*span, Packed(value), code=code) for *span, value, code in results],
+        log=[LogLine(*line) for line in log],
+        trace=trace and JobTrace(*trace, workers=[WorkerShare(*share) for share in shares]),
+        **dict(zip(_OWN, own, strict=True)),
+    )

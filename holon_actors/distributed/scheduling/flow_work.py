@@ -58,7 +58,7 @@ class FlowWork:
         self.codes: dict[str, str] = {}  # by worker
         self.versions: set[str] = set()  # the codes of the workers that take tasks
         self.slots = 0  # of all workers
-        self.turn = 0  # when it was served last, or began to wait
+        self.turn = 0  # when it was served last
         self.has_keys = False  # jobs with a key wait here, until there is a worker for them
         self._ring: HashRing | None = None
         self._lines: dict[Rank, deque[JobTasks]] = {}

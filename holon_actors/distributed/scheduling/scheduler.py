@@ -177,9 +177,7 @@ class Scheduler:
             job.is_queued = True
             work = job.work = self._placement.work_of(job)
             work.put(job)
-            if work not in self._waiting:
-                self._waiting[work] = None
-                work.turn = next(self._turns)
+            self._waiting[work] = None
         if job.suspects.count:
             self._suspicious[job.plan.id] = job
 
