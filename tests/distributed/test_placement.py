@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 
 import pytest
 
@@ -13,6 +12,7 @@ from holon_actors.distributed import Coordinator, NoWorkers
 from holon_actors.distributed.client import client_actor
 from holon_actors.flows import Err, FlowInputError, Ok
 from holon_actors.testing import Simulation
+from tests.distributed import cluster_flows
 from tests.distributed.kit import run_cluster, this_worker, working
 
 
@@ -182,11 +182,11 @@ def test_a_client_is_warned_once_that_the_workers_have_other_code(caplog):
 
 def test_a_client_is_warned_that_the_flow_of_that_name_is_from_another_module(caplog):
     async def scenario(sim, coordinator):
-        assert await coordinator.execute(flow(math.sqrt, name="halve"), 9.0) == 4.5
+        assert await coordinator.execute(flow(cluster_flows.square, name="halve"), 9) == 4.5
 
     run_cluster(scenario, [halve])
     (text,) = warnings(caplog)
-    assert "module 'math' here" in text
+    assert "cluster_flows' here" in text
     assert "test_placement" in text
 
 

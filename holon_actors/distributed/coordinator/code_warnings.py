@@ -17,7 +17,7 @@ def other_code(needs: Needs, own: str, theirs: str) -> str | None:
     codes = zip(needs.flows, own.split(","), theirs.split(","), strict=False)
     name, mine, other = next(((f[0], a, b) for f, a, b in codes if a != b), ("", "", ""))
     (my_module, _, my_print), (module, _, fingerprint) = mine.rpartition(":"), other.rpartition(":")
-    if my_module != module:
+    if my_module and module and my_module != module:
         return (
             f"flow {name!r} is from module {my_module!r} here, but the workers run the flow of"
             f" that name from module {module!r}"
