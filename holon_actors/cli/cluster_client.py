@@ -20,6 +20,7 @@ from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.reducers import Reduce, known_by_name
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow
+from holon_actors.flows.keep_going import keep_going as with_failures
 
 __all__ = ["cluster_at", "failure_of", "reducer", "run_on"]
 
@@ -77,7 +78,13 @@ def reducer(name: str | None) -> Reduce | None:
 
 
 async def run_on(
-    target: JobTarget, flow: Flow[Any, Any], value: Any, timeout_s: float | None
+    target: JobTarget,
+    flow: Flow[Any, Any],
+    value: Any,
+    timeout_s: float | None,
+    *,
+    each: bool = False,
+    keep_going: bool = False,
 ) -> FinishedRun:
     """Run a flow on a cluster. Raises `FlowFailed` with the flow's own error, and the errors of the
     cluster.
@@ -94,8 +101,10 @@ async def run_on(
 
             try:
                 result = await cluster.execute(
-                    flow,
+                    with_failures(flow) if keep_going else flow,
                     value,
+                    each=each,
+                    wait_for_workers=target.wait_for_workers,
                     partition=target.partition,
                     reduce=reduce,
                     timeout=timeout_s,

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -25,6 +25,7 @@ __all__ = [
     "InputMissing",
     "InputRejected",
     "Interrupted",
+    "ItemsFailed",
     "OutputRejected",
     "ResultNotJson",
 ]
@@ -83,6 +84,19 @@ class FlowFailed(HolonError):
         self.error = error
         self.where = where
         self.spans = spans
+
+
+@wire_named("holon.ItemsFailed")
+class ItemsFailed(HolonError):
+    """A run with `--keep-going` has gone on past failed items. `failed` has the `index`, `input`,
+    `type` and `message` of each.
+    """
+
+    def __init__(self, flow: str, failed: list[dict[str, Any]], total: int) -> None:
+        super().__init__(f"flow {flow!r} failed on {len(failed)} of {total} items")
+        self.flow = flow
+        self.failed = failed
+        self.total = total
 
 
 @wire_named("holon_actors.cli.errors.FlowTimedOut")

@@ -13,6 +13,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import combinators as c
 from holon_actors.flows._loaded_sources import short_module_name
 from holon_actors.flows.combinators.failure import RetryBody, handled
+from holon_actors.flows.keep_going import keep_going
 from holon_actors.typed_values.setting_checks import require
 
 __all__ = ["COMBINATORS", "Combinator"]
@@ -92,6 +93,7 @@ COMBINATORS: dict[str, Combinator] = {
     "fallback": Combinator(c.fallback),
     "filter": Combinator(c.filter),
     "identity": Combinator(lambda: c.identity),
+    "keep_going": Combinator(keep_going),
     "loop": Combinator(lambda while_, flow, /: c.loop(flow, while_)),
     "map": Combinator(c.map),
     "maybe": Combinator(c.maybe),

@@ -14,7 +14,7 @@ No code is in a tree, and nothing in it causes an import or an attribute lookup.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from holon_actors.errors import ConfigError
@@ -22,6 +22,7 @@ from holon_actors.flows._combinator_data import COMBINATORS
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._loaded_sources import namespace_of
 from holon_actors.flows.combinators import identity
+from holon_actors.flows.combinators.failure import ResultBody
 from holon_actors.flows.flow import AnyFlow, Flow
 from holon_actors.flows.requirements import stages_of
 
@@ -90,6 +91,9 @@ def build(tree: Any, find: Find) -> AnyFlow:
         flow = served.get(at) or next((w for w in wrappers if _describes(nodes, at, w)), None)
         made.append(_with_settings(flow or _combined(node, made), node.get("settings", {})))
     whole = made[-1]
+    if isinstance(whole.body, ResultBody) and not _has_name(whole):  # one bad item fails alone
+        body = replace(whole.body, takes_invalid_input=True)
+        whole = type(whole)(body, whole.given_meta, whole.settings)
     if _is_at_most_once(whole) and not whole.meta.at_most_once:
         return whole.with_meta(at_most_once=True)
     return whole

@@ -155,7 +155,9 @@ class _Walk:
                     self._fields(value, False)
 
     def _fields(self, value: Any, is_fixed: bool) -> None:
-        given = (getattr(value, field.name) for field in fields(value) if field.init)
+        given = (
+            getattr(value, field.name) for field in fields(value) if field.init and field.compare
+        )
         self._write(type(value).__name__, given, is_fixed)
 
     def _class(self, cls: type) -> None:

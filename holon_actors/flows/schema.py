@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, get_args
 
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
+from holon_actors.flows.combinators.failure import InvalidInput, ResultBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import (
@@ -71,7 +72,21 @@ def prepare_input(flow: Flow[Any, Any], *, external: bool = False) -> Check:
     """Make what `coerce_input` uses for this flow. The first time imports pydantic, which takes so
     long that servers do it before they take calls.
     """
-    coerce = flow.__dict__["_coerce_external" if external else "_coerce"] = _coercer(flow, external)
+    coerce = flow.__dict__["_coerce_external" if external else "_coerce"] = _whole(flow, external)
+    return coerce
+
+
+def _whole(flow: Flow[Any, Any], external: bool) -> Check:
+    check = _coercer(flow, external)
+    if not (isinstance(flow.body, ResultBody) and flow.body.takes_invalid_input):
+        return check
+
+    def coerce(value: Any) -> Any:
+        try:
+            return value if type(value) is InvalidInput else check(value)
+        except FlowInputError as error:
+            return InvalidInput(error)
+
     return coerce
 
 

@@ -227,3 +227,14 @@ def test_an_invalid_tree_is_refused(nodes: list[Any], words: str) -> None:
 def test_a_tree_of_a_newer_format_is_refused() -> None:
     with pytest.raises(ConfigError, match="upgrade the worker"):
         build({"format": 2}, lambda *_: inc)
+
+
+def test_input_that_the_hints_refuse_is_an_err_of_a_result_that_was_sent() -> None:
+    @flow
+    def typed(x: int) -> int:
+        return x
+
+    rebuilt = sent(typed.result(), [typed])
+    good, bad = (rebuilt.apply(flows.coerce_input(rebuilt, value)) for value in ("1", "one"))
+    assert good == flows.Ok(1)
+    assert isinstance(bad.error, flows.FlowInputError)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+from dataclasses import replace
 
 import click
 
@@ -10,14 +12,23 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.cluster_client import cluster_at, failure_of
 from holon_actors.cli.deadline import time_limit
+from holon_actors.cli.each import split_outcomes
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import on_option
-from holon_actors.cli.output.job_views import details_text, job_rows, log_lines, trace_text
+from holon_actors.cli.output.job_views import (
+    details_text,
+    job_rows,
+    log_lines,
+    log_text,
+    trace_text,
+)
+from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import ProgressBar, progress_bar
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import render, terminal_width
-from holon_actors.distributed import Job, JobDetails, JobError, LogLine
+from holon_actors.distributed import Job, JobDetails, JobError, JobNotFound, LogLine
 from holon_actors.distributed.client.api import JobApi
+from holon_actors.flows.keep_going import name_within
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
@@ -37,25 +48,34 @@ VERBS = ("show", "result", "logs", "trace", "cancel")
     metavar="N",
     help="List only the N most recent jobs.",
 )
+@click.option(
+    "--follow", "-f", is_flag=True, help="With `logs`, print new lines until the job ends."
+)
 @access_options
-def command(words: tuple[str, ...], where: str, limit: int, access: Access, as_json: bool) -> None:
+def command(
+    words: tuple[str, ...], where: str, limit: int, follow: bool, access: Access, as_json: bool
+) -> None:
     """List, show, wait for or cancel jobs.
 
     Without arguments, lists the jobs of the coordinator. `result` waits for a job and prints its
     result; it waits indefinitely unless you pass --timeout. `logs` prints the latest log lines of
-    the job's tasks, and `trace` shows a breakdown of its time.
+    the job's tasks, or with --follow all lines as they come, and `trace` shows a breakdown of its
+    time.
     """
     if words and (words[0] not in VERBS or len(words) != 2):
         raise click.UsageError(f"expected {' or '.join(VERBS)}, followed by a job ID")
+    if follow and words[:1] != ("logs",):
+        raise click.UsageError("--follow is an option of `holon jobs logs ID`")
 
     given = click.get_current_context().get_parameter_source("timeout")
     patience_s = None if given is click.core.ParameterSource.DEFAULT else access.timeout_s
 
     async def ask() -> str:
         async with cluster_at(where, access) as cluster:
-            if words and words[0] == "result":
+            if follow or words[:1] == ("result",):
                 async with time_limit(f"job {words[1]!r}", patience_s):
-                    return await _result(cluster, words[1], as_json)
+                    await (_follow if follow else _result)(cluster, words[1], as_json)
+                return ""
             async with time_limit("the request to the coordinator", access.timeout_s):
                 if not words:
                     return await _list(cluster, limit, as_json)
@@ -63,7 +83,8 @@ def command(words: tuple[str, ...], where: str, limit: int, access: Access, as_j
                     return await _cancel(cluster, words[1], as_json)
                 return _shown(words[0], await cluster.describe(words[1]), as_json)
 
-    text = run_interruptible(ask())
+    with readable_logs():
+        text = run_interruptible(ask())
     if text:
         click.echo(text)
 
@@ -93,7 +114,18 @@ def _log_of(details: JobDetails) -> list[LogLine]:
     return [*details.log, LogLine(at, "ERROR", "holon_actors", details.traceback)]
 
 
-async def _result(cluster: JobApi, job_id: str, as_json: bool) -> str:
+async def _follow(cluster: JobApi, job_id: str, as_json: bool) -> None:
+    """Print the log until the job ends, and then the traceback if a task has failed."""
+    async for line in cluster.logs(job_id, follow=True):
+        click.echo(dump_json(line) if as_json else log_text(line))
+    with suppress(JobNotFound):  # only submitted jobs are kept
+        rest = replace(await cluster.describe(job_id), log=[])
+        for text in map(dump_json, _log_of(rest)) if as_json else log_lines(rest):
+            click.echo(text)
+
+
+async def _result(cluster: JobApi, job_id: str, as_json: bool) -> None:
+    """Print the result. Raises the job's error, or `ItemsFailed` after the other results."""
     info = (await cluster.describe(job_id)).info
     job = cluster.job(job_id)
     with progress_bar(info.flow) as bar:
@@ -104,8 +136,12 @@ async def _result(cluster: JobApi, job_id: str, as_json: bool) -> str:
             raise failure_of(info.flow, error) from error
         finally:
             watching.cancel()
+    name = name_within(info.flow)
+    result, failed = (result, None) if name is None else split_outcomes(name, result)
     width = None if as_json else terminal_width()
-    return render(result, "json" if as_json else "auto", compact=as_json, terminal_width=width)
+    click.echo(render(result, "json" if as_json else "auto", compact=as_json, terminal_width=width))
+    if failed is not None:
+        raise failed
 
 
 async def _watch(job: Job, bar: ProgressBar) -> None:

@@ -1,4 +1,4 @@
-"""`holon run`: run a flow on one input, and print its result."""
+"""`holon run`: run a flow on one input or on each item of it, and print its result."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ from typing import Any, get_args
 import click
 
 from holon_actors.cli.deadline import load_limit
+from holon_actors.cli.each import check_items, run_each, split_outcomes
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.execution import FinishedRun, RunOptions, make_engine, run_flow
 from holon_actors.cli.formats import Format
 from holon_actors.cli.input.loading import load_one
 from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.options.cluster import JobTarget, elsewhere_options
+from holon_actors.cli.options.cluster import JobTarget, check_each, each_options, elsewhere_options
 from holon_actors.cli.options.params import (
     debug_option,
     flow_argument,
@@ -55,6 +56,7 @@ _OF_THIS_PROCESS = frozenset(
     "plain text. If omitted, parameters keep their defaults.",
 )
 @input_format_option
+@each_options
 @click.option(
     "--format",
     "form",
@@ -77,6 +79,8 @@ def command(
     target: str,
     sources: tuple[str, ...],
     input_format: Format | None,
+    each: bool,
+    keep_going: bool,
     form: OutputFormat,
     output: str | None,
     caller: str | None,
@@ -94,25 +98,25 @@ def command(
     A flow with one parameter receives the input unchanged. For a flow with several parameters, a
     list is unpacked into positional arguments, and an object into keyword arguments.
     """
-    if as_json and form == "table":
-        raise click.UsageError("--json and --format table are mutually exclusive")
-    if cluster is not None:
-        _check_elsewhere()
+    _check_options(cluster, click.get_current_context().params)
     check_writable(output)
     files = RunFiles(report, trace_file)
     files.check()
     with load_limit(f"loading {target!r}", timeout):
         flow = load_one(target)
-    value = input_of(flow, sources, max_input, input_format, as_json=as_json)
+    value = input_of(flow, sources, max_input, input_format, as_json=as_json, each=each)
+    if each and not keep_going:
+        check_items(flow, value)
     plan = RunOptions(trace=trace or report is not None, timeout_s=timeout, **limits)
     if caller is not None:
         click.get_current_context().with_resource(as_caller(caller))
     if cluster is None:
-        running = _run(flow, value, plan, files)
+        running = _run(flow, value, plan, files, each=each, keep_going=keep_going)
     else:
         from holon_actors.cli.cluster_client import run_on  # noqa: PLC0415  # only with --on
 
-        running = run_on(cluster, flow_to_call(target), value, timeout)
+        called = flow_to_call(target)
+        running = run_on(cluster, called, value, timeout, each=each, keep_going=keep_going)
 
     try:
         with data_only_stdout(), readable_logs():
@@ -123,11 +127,12 @@ def command(
             _show_times(error.spans, as_json)
         raise
 
-    width = None if output else terminal_width()
-    chosen: OutputFormat = "json" if as_json else form
-    keep_bytes = output is not None
-    text = render(run.result, chosen, compact=as_json, terminal_width=width, keep_bytes=keep_bytes)
-    emit(text, output)
+    result, failed = (
+        split_outcomes(flow.meta.name, run.result) if keep_going else (run.result, None)
+    )
+    _write(result, "json" if as_json else form, output, compact=as_json)
+    if failed is not None:
+        raise failed
     files.write_report(flow.meta.name, run)
     if trace:
         _show_times(run.spans, as_json)
@@ -136,10 +141,37 @@ def command(
         note(f"{flow.meta.name} finished in {run.duration_s:.3f}s{attempts}")
 
 
-async def _run(flow: Flow[Any, Any], value: Any, plan: RunOptions, files: RunFiles) -> FinishedRun:
+def _write(result: Any, form: OutputFormat, output: str | None, *, compact: bool) -> None:
+    width = None if output else terminal_width()
+    keep_bytes = output is not None
+    emit(render(result, form, compact=compact, terminal_width=width, keep_bytes=keep_bytes), output)
+
+
+async def _run(
+    flow: Flow[Any, Any],
+    value: Any,
+    plan: RunOptions,
+    files: RunFiles,
+    *,
+    each: bool,
+    keep_going: bool,
+) -> FinishedRun:
+    total = len(value) if each else None
     async with make_engine(plan) as engine:
-        with files.recording(engine), progress_bar(flow.meta.name):
+        with files.recording(engine), progress_bar(flow.meta.name, total) as bar:
+            if each:
+                return await run_each(engine, flow, value, plan, bar, keep_going=keep_going)
             return await run_flow(engine, flow, value, plan)
+
+
+def _check_options(cluster: JobTarget | None, given: dict[str, Any]) -> None:
+    """Refuse options that do not fit together. Raises UsageError."""
+    if given["as_json"] and given["form"] == "table":
+        raise click.UsageError("--json and --format table are mutually exclusive")
+    excluded = {name: given[name] for name in ("partition", "reduce", "trace", "report")}
+    check_each(given["each"], given["keep_going"], **excluded)
+    if cluster is not None:
+        _check_elsewhere()
 
 
 def _check_elsewhere() -> None:

@@ -9,6 +9,7 @@ import click
 
 from holon_actors.cli.formats import Format
 from holon_actors.cli.input.arguments import FlowInput
+from holon_actors.cli.input.items import read_items
 from holon_actors.cli.input.loading import input_when_none_given
 from holon_actors.cli.input.named_values import read_values
 from holon_actors.cli.output.reporting import note
@@ -26,15 +27,19 @@ def input_of(
     input_format: Format | None,
     *,
     as_json: bool,
+    each: bool = False,
 ) -> Any:
     """Return the input that the values of `--input` make. Without any, parameters keep their
-    defaults.
+    defaults. With `each`, it is a list of inputs.
 
     Raises InputMissing and InputRejected.
     """
-    if not sources:
+    if each:
+        fitted, notes = read_items(flow, sources, max_input, input_format)
+    elif sources:
+        fitted, notes = read_values(FlowInput(flow, max_input, input_format), sources)
+    else:
         return input_when_none_given(flow)
-    fitted, notes = read_values(FlowInput(flow, max_input, input_format), sources)
     _show_notes(notes, as_json)
     _warn(fitted.unknown_keys, as_json)
     return fitted.value

@@ -12,6 +12,7 @@ import click
 
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.mesh import curve_of, heartbeat_option
+from holon_actors.cli.options.params import DURATION
 
 if TYPE_CHECKING:
     from holon_actors.cli.attach.connection import Access
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 __all__ = [
     "JobTarget",
     "addresses_of",
+    "check_each",
+    "each_options",
     "elsewhere_options",
     "job_options",
     "naming_key_options",
@@ -84,6 +87,7 @@ class JobTarget:
     access: Access
     partition: str | None = None
     reduce: str | None = None
+    wait_for_workers: float | None = None
 
 
 def on_option(function: F, *, required: bool = True) -> F:
@@ -97,8 +101,42 @@ def on_option(function: F, *, required: bool = True) -> F:
     )(function)
 
 
+def each_options(function: F) -> F:
+    """Add `--each` and `--keep-going`, for `check_each`."""
+    function = click.option(
+        "--keep-going",
+        is_flag=True,
+        help="With --each, continue after an item fails. The other results are written, the "
+        "failed items are listed on stderr, and the exit code is 1.",
+    )(function)
+    return click.option(
+        "--each",
+        is_flag=True,
+        help="Run the flow on each item of the input: a list, JSON Lines or the rows of CSV.",
+    )(function)
+
+
+def check_each(each: bool, keep_going: bool, **excluded: object) -> None:
+    """Raise UsageError unless the options fit together. `excluded` are those that `--each` is not
+    for.
+    """
+    if keep_going and not each:
+        raise click.UsageError("--keep-going requires --each")
+    for name, value in excluded.items():
+        if each and value:
+            raise click.UsageError(f"--each and --{name} are mutually exclusive")
+
+
 def job_options(function: F) -> F:
-    """Add `--partition` and `--reduce`, for a flow that runs on slices of its input."""
+    """Add `--partition` and `--reduce`, for a flow that runs on slices of its input, and
+    `--wait-for-workers`.
+    """
+    function = click.option(
+        "--wait-for-workers",
+        type=DURATION,
+        metavar="DURATION",
+        help="How long the job waits while no worker can run it, before it fails.",
+    )(function)
     function = click.option(
         "--reduce",
         metavar="NAME",
@@ -124,12 +162,15 @@ def elsewhere_options(function: F) -> F:
         where: str | None,
         partition: str | None,
         reduce: str | None,
+        wait_for_workers: float | None,
         key: str | None,
         authorized: str | None,
         insecure: bool,
         **others: Any,
     ) -> Any:
         if where is None:
+            if wait_for_workers is not None:
+                raise click.UsageError("--wait-for-workers requires --on ADDRESS")
             if partition or reduce or key or authorized or insecure:
                 raise click.UsageError(
                     "--partition, --reduce and the security options require --on ADDRESS"
@@ -138,7 +179,13 @@ def elsewhere_options(function: F) -> F:
         from holon_actors.cli.attach.options import access_of  # noqa: PLC0415  # only with --on
 
         access = access_of(others["timeout"], key, authorized, insecure)
-        cluster = JobTarget(where=where, access=access, partition=partition, reduce=reduce)
+        cluster = JobTarget(
+            where=where,
+            access=access,
+            partition=partition,
+            reduce=reduce,
+            wait_for_workers=wait_for_workers,
+        )
         return function(cluster=cluster, **others)
 
     options = (

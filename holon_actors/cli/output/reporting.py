@@ -14,7 +14,7 @@ import traceback
 
 import click
 
-from holon_actors.cli.errors import CommandMissing, FlowFailed
+from holon_actors.cli.errors import CommandMissing, FlowFailed, ItemsFailed
 from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
@@ -39,6 +39,9 @@ def report(error: BaseException, settings: Settings) -> int:
     if settings.json:
         _write(_as_json(error, message, code))
     else:
+        for item in error.failed if isinstance(error, ItemsFailed) else ():
+            cause = ": ".join(filter(None, (item["type"], item["message"])))
+            note(f"item {item['index']} ({item['input']}): {cause}")
         is_hidden = not settings.debug and code == ExitCode.FAILED and _remote_traceback(error)
         _write(f"error: {message}{' (--debug shows the traceback)' if is_hidden else ''}")
         if hint:
@@ -114,7 +117,13 @@ def _shorten(message: str) -> str:
 def _as_json(error: BaseException, message: str, code: int) -> str:
     # `FlowFailed` only says which flow it was.
     cause = error.error if isinstance(error, FlowFailed) else error
-    content = {"type": type(cause).__name__, "message": message, "exit_code": int(code)}
+    content: dict[str, object] = {
+        "type": type(cause).__name__,
+        "message": message,
+        "exit_code": int(code),
+    }
+    if isinstance(error, ItemsFailed):
+        content |= {"total": error.total, "failed": error.failed}
     if trace := _remote_traceback(error):
         content["traceback"] = trace
     return json.dumps({"error": content}, ensure_ascii=False)

@@ -326,6 +326,13 @@ def handled(f: Flow[Any, Any], handler: Flow[Any, Any]) -> Any:
     return build(HandledBody(inner, handler), f.meta, f.settings)
 
 
+@dataclass(frozen=True, slots=True)
+class InvalidInput:
+    """Stands for an input that the type hints have refused."""
+
+    error: FlowInputError
+
+
 @dataclass(frozen=True, eq=False, repr=False)
 class ResultBody(Body):
     """Returns errors as values instead of raising them."""
@@ -333,6 +340,8 @@ class ResultBody(Body):
     kind: ClassVar[str] = "result"
     entry: ClassVar[int | None] = 0
     flow: Flow[Any, Any]
+    # Input that the type hints refuse gives an `Err` too: `coerce_input` passes on its error.
+    takes_invalid_input: bool = field(default=False, compare=False)
 
     @property
     def parts(self) -> tuple[Part, ...]:
@@ -346,6 +355,8 @@ class ResultBody(Body):
         (call,) = wiring.calls
 
         def run(value: Any) -> Any:
+            if type(value) is InvalidInput:
+                return Err(value.error)
             try:
                 return Ok(call(value))
             except Exception as error:  # noqa: BLE001  any failure is what it is for
@@ -357,6 +368,8 @@ class ResultBody(Body):
         (call,) = wiring.calls
 
         async def run(value: Any) -> Any:
+            if type(value) is InvalidInput:
+                return Err(value.error)
             try:
                 return Ok(await call(value))
             except Exception as error:  # noqa: BLE001  any failure is what it is for

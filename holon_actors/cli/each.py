@@ -1,0 +1,93 @@
+"""`--each` and `--keep-going`: runs a flow on each item of its input, and reports failed items."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import Any
+
+from holon_actors.cli.deadline import time_limit
+from holon_actors.cli.errors import FlowFailed, ItemsFailed
+from holon_actors.cli.execution import FinishedRun, RunOptions, run_flow
+from holon_actors.cli.output.progress import ProgressBar
+from holon_actors.flows import Flow, FlowInputError, coerce_input
+from holon_actors.flows.keep_going import excerpt, failure
+from holon_actors.runtime import Engine, WrongIsolation
+
+__all__ = ["check_items", "run_each", "split_outcomes"]
+
+IN_FLIGHT = 1_000  # items that the engine has, running or queued
+
+
+def check_items(flow: Flow[Any, Any], items: Sequence[Any]) -> None:
+    """Raise `FlowFailed` for the first invalid item, before any item runs."""
+    for index, item in enumerate(items):
+        try:
+            coerce_input(flow, item)
+        except FlowInputError as error:
+            raise FlowFailed(flow.meta.name, error, _place(index, item)) from error
+
+
+async def run_each(
+    engine: Engine,
+    flow: Flow[Any, Any],
+    items: Sequence[Any],
+    plan: RunOptions,
+    bar: ProgressBar,
+    *,
+    keep_going: bool,
+) -> FinishedRun:
+    """Run a flow on each item. The result is a list in the order of the items; with `keep_going`,
+    one for `split_outcomes`.
+
+    Raises `FlowTimedOut` if all items together take too long, and `FlowFailed` for the first item
+    that fails.
+    """
+    loop = asyncio.get_running_loop()
+    started, of_item = loop.time(), replace(plan, timeout_s=None)
+
+    async def run(index: int, item: Any) -> Any:
+        try:
+            result = (await run_flow(engine, flow, item, of_item)).result
+        except FlowFailed as failed:
+            error = failed.error
+            if keep_going and not isinstance(error, WrongIsolation):  # which no item can pass
+                return failure(item, error)
+            where = ", ".join(filter(None, (_place(index, item), failed.where)))
+            raise FlowFailed(flow.meta.name, error, where) from error
+        finally:
+            bar.advance()
+        return {"value": result} if keep_going else result
+
+    results: list[Any] = []
+    waiting = (loop.create_task(run(*each)) for each in enumerate(items))
+    in_flight = deque(islice(waiting, IN_FLIGHT))
+    try:
+        async with time_limit(f"flow {flow.meta.name!r}", plan.timeout_s):
+            while in_flight:
+                results.append(await in_flight[0])
+                in_flight.popleft()
+                in_flight.extend(islice(waiting, 1))
+    finally:
+        for task in reversed(in_flight):  # the queued ones first, or they would start
+            task.cancel()
+        await asyncio.gather(*in_flight, return_exceptions=True)
+    return FinishedRun(result=results, duration_s=loop.time() - started, attempts=1)
+
+
+def split_outcomes(
+    flow: str, outcomes: Sequence[dict[str, Any]]
+) -> tuple[list[Any], ItemsFailed | None]:
+    """Return the results of the items that succeeded, and the error to raise once they are written
+    if others failed.
+    """
+    results = [outcome["value"] for outcome in outcomes if "value" in outcome]
+    failed = [{"index": at, **each} for at, each in enumerate(outcomes) if "value" not in each]
+    return results, ItemsFailed(flow, failed, len(outcomes)) if failed else None
+
+
+def _place(index: int, item: Any) -> str:
+    return f"item {index} ({excerpt(item)})"

@@ -1,0 +1,109 @@
+"""`keep_going`: the flow of a job that goes on past failed items, for `holon run --keep-going`.
+
+Unlike `result`, it returns plain data that names the failed input. A client that reads the result
+of a submitted job has neither the input nor the classes of the flow.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from inspect import isasyncgen, isgenerator
+from typing import Any, ClassVar
+
+from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.flow import AnyFlow, build
+from holon_actors.flows.schema import coerce_input
+from holon_actors.flows.shape import outcome_of
+
+__all__ = ["excerpt", "failure", "keep_going", "name_within"]
+
+_INPUT_CHARS = 200
+_MESSAGE_CHARS = 1_000
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class KeepGoingBody(Body):
+    """Validates the input itself, so that an invalid item fails alone."""
+
+    kind: ClassVar[str] = "keep_going"
+    flow: AnyFlow
+
+    @property
+    def parts(self) -> tuple[Part, ...]:
+        """The flow that runs on the item."""
+        return (Part("", self.flow),)
+
+    @property
+    def is_async(self) -> bool:
+        """True if the flow is async, or an async generator."""
+        last = outcome_of(self.flow).body
+        return self.flow.is_async or (isinstance(last, FunctionBody) and last.is_async_generator)
+
+    @property
+    def stays_in_engine(self) -> bool:
+        """True, so that an item that kills its process fails alone."""
+        return True
+
+    def handles(self, kind: type[Exception]) -> bool:
+        return True
+
+    def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
+        (call,) = wiring.calls
+
+        def run(item: Any) -> Any:
+            try:
+                value = call(coerce_input(self.flow, item))
+                return {"value": list(value) if isgenerator(value) else value}
+            except Exception as error:  # noqa: BLE001  any failure is what it is for
+                return failure(item, error)
+
+        return run
+
+    def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        (call,) = wiring.calls
+
+        async def run(item: Any) -> Any:
+            try:
+                value = await call(coerce_input(self.flow, item))
+                if isasyncgen(value):
+                    return {"value": [each async for each in value]}
+                return {"value": list(value) if isgenerator(value) else value}
+            except Exception as error:  # noqa: BLE001  any failure is what it is for
+                return failure(item, error)
+
+        return run
+
+
+def keep_going(flow: Any) -> AnyFlow:
+    """Return a flow that returns `{"value": result}`, or what `failure` returns."""
+    made: AnyFlow = build(KeepGoingBody(to_flow(flow)))
+    return made
+
+
+def name_within(job_flow: str) -> str | None:
+    """Return "f" for a job whose flow is described as "keep_going(f)", and None for other jobs."""
+    before, _, name = job_flow.partition("(")
+    return name[:-1] if before == KeepGoingBody.kind and name.endswith(")") else None
+
+
+def failure(item: Any, error: BaseException) -> dict[str, str]:
+    """Return the `input`, `type` and `message` of a failed item, as text of a limited length."""
+    message = _shortened(str(error), _MESSAGE_CHARS)
+    return {"input": excerpt(item), "type": type(error).__name__, "message": message}
+
+
+def excerpt(item: Any) -> str:
+    """Return the beginning of an item as JSON."""
+    try:
+        text = json.dumps(item, ensure_ascii=False, default=str)
+    except (TypeError, ValueError):
+        text = repr(item)
+    return _shortened(text, _INPUT_CHARS)
+
+
+def _shortened(text: str, length: int) -> str:
+    text = text if len(text) <= length else f"{text[: length - 3]}..."
+    return text.encode("utf-8", "backslashreplace").decode()
