@@ -57,6 +57,7 @@ def run(holon, write):
         ("invert", "a.jsonl", "1\n\n2\n", [1, 0.5]),
         ("invert", "a.csv", "name;x\r\nada;1\r\nbob;2\r\n", [1, 0.5]),
         ("add", "a.jsonl", "[1, 2]\n", [3]),
+        ("cost", "a.jsonl", '[{"price": 1}, {"price": 2}]', ["1", "2"]),
         ("add", "a.csv", "y,x\n1,2\n,3\n", [3, 103]),
         ("cost", "a.csv", "price,count\n0.10,3\n2,\n", ["0.30", "2"]),
         ("cost", "a.toml", "[[lines]]\nprice = 2\n", ["2"]),
@@ -75,7 +76,13 @@ def test_stdin_is_a_list_or_json_lines(run, text, results):
     assert json.loads(run("add", "-", stdin=text).out) == results
 
 
-def test_more_items_than_an_engine_queues_keep_their_order(run, monkeypatch):
+def test_a_column_that_no_parameter_takes_is_ignored_with_one_warning(run, write):
+    ended = run("add", write("a.csv", "x,Y\n1,2\n3,4\n"))
+    assert json.loads(ended.out) == [101, 103]
+    assert ended.err.count("$.Y is ignored, because no field has this name; did you mean 'y'") == 1
+
+
+def test_more_items_than_are_in_flight_keep_their_order(run, monkeypatch):
     monkeypatch.setattr("holon_actors.cli.each.IN_FLIGHT", 3)
     assert json.loads(run("add", str(list(range(20)))).out) == list(range(100, 120))
 

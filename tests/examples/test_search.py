@@ -5,8 +5,11 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -62,6 +65,27 @@ def test_its_own_tests_pass():
 def test_it_finds_a_page_of_the_manual_without_the_model(tmp_path):
     query = "sqlite connection thread-safe scope"
     assert best_page_for(query, tmp_path, SEARCH_MODEL="lexical") == "resources"
+
+
+@pytest.mark.system
+def test_it_ingests_a_directory_on_a_cluster_past_unreadable_files(tmp_path):
+    notes = tmp_path / "notes"
+    notes.mkdir()
+    (notes / "broken.md").symlink_to("missing")
+    for page in PAGES:
+        shutil.copy(ROOT / "docs" / f"{page}.md", notes)
+    variables = {"SEARCH_DATABASE": str(tmp_path / "search.db"), "SEARCH_MODEL": "lexical"}
+    holon, name = partial(python, "holon_actors", **variables), f"--name=search-{os.getpid()}"
+    up = holon("cluster", "up", "src/search/pipelines.py:add_file", "--workers=2", "--json", name)
+    try:
+        address = json.loads(up)["address"]
+        path = os.pathsep.join([str(SEARCH / "src"), str(ROOT)])
+        found = python("search.ingest", address, "ada", str(notes), PYTHONPATH=path)
+    finally:
+        holon("cluster", "down", name)
+    assert f"'documents': {len(PAGES)}," in found
+    with closing(sqlite3.connect(tmp_path / "search.db")) as db:
+        assert db.execute("select distinct owner from documents").fetchall() == [("ada",)]
 
 
 @pytest.mark.services("model")

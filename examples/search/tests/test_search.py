@@ -65,6 +65,15 @@ async def test_files_are_found_by_their_words(encoding, tmp_path, without_model)
     assert hit.text == TEXTS["café.txt"]
 
 
+async def test_files_that_cannot_be_read_are_skipped_and_named(tmp_path, without_model, capsys):
+    (tmp_path / "broken.md").symlink_to("missing")
+    (tmp_path / "photo.txt").write_bytes(b"PNG\0")
+    assert await ingest(write_texts(tmp_path)) == {"documents": 3, "passages": 3}
+    broken, photo = capsys.readouterr().err.splitlines()
+    assert "broken.md" in broken
+    assert "photo.txt is not a text file" in photo
+
+
 async def test_a_document_replaces_an_earlier_one_of_its_name(without_model):
     with as_caller("ada"):
         assert await search("anything") == []

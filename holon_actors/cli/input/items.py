@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from difflib import get_close_matches
 from typing import Any
 
 from holon_actors.cli.errors import InputRejected
@@ -16,6 +17,7 @@ from holon_actors.flows.json_input import FittedInput, UnknownKey
 __all__ = ["read_items"]
 
 _EXPECTED = "pass a JSON list, JSON Lines or CSV as --input"
+_ONE_ITEM = "the list is one item of JSON Lines; for its elements, pass --input-format json"
 
 
 def read_items(
@@ -30,8 +32,7 @@ def read_items(
         raise InputRejected("--each", f"needs exactly one input: {_EXPECTED}")
     one, rows = FlowInput(flow, limit), FlowInput(flow.map(), limit)
     document = _document(sources[0], limit, form, exact=one.types.exact)
-    if document.other is not None and document.other.records:  # one line, or the list of TOML
-        document = document.other
+    document = _reading(document, one)
     if type(document.value) is not list:
         raise InputRejected("--each", f"the input is not a list: {_EXPECTED}")
     items: list[Any] = []
@@ -63,9 +64,22 @@ def _of_stdin(limit: int, form: Format | None, *, exact: bool) -> Document:
     return replace(found, other=None) if type(found.value) is list else found
 
 
+def _reading(document: Document, one: FlowInput) -> Document:
+    """Return the reading that has the items: the only list of TOML, or the only line of JSON Lines.
+    A line that is a list is one item if the flow accepts it.
+    """
+    if document.other is None or not document.other.records:
+        return document
+    if type(document.value) is not list:
+        return document.other
+    if one.misfit(document.value) is not None:
+        return document
+    return replace(document.other, notes=(_ONE_ITEM,))
+
+
 def _row(row: dict[str, str], one: FlowInput, rows: FlowInput) -> FittedInput:
     """Return a row of CSV as input. A flow whose only parameter takes no object gets the cell of
-    the column with that name.
+    the column with that name. Columns that no parameter takes are ignored.
     """
     names = one.parameters.inputs
     if one.parameters.shape == "one" and names[0] in row and one.misfit(row) is not None:
@@ -75,8 +89,17 @@ def _row(row: dict[str, str], one: FlowInput, rows: FlowInput) -> FittedInput:
             return FittedInput(None)
         if fits or len(row) == 1 or not one.types.field_names():
             return one.types.fit(cell)
+    ignored: list[UnknownKey] = []
+    if one.parameters.shape == "many" and not one.parameters.takes_any_keyword:
+        free = {name.lower(): name for name in names if name not in row}
+        for column in row:
+            if column not in one.parameters.names:
+                close = get_close_matches(column.lower(), free, n=1)
+                ignored.append(UnknownKey(f"$.{column}", free[close[0]] if close else None))
+        row = {column: cell for column, cell in row.items() if column in one.parameters.names}
     if "" not in row.values():
-        return one.types.fit(row)
+        fitted = one.types.fit(row)
+        return FittedInput(fitted.value, (*ignored, *fitted.unknown_keys))
     fitted, _ = rows.fit(Document([row], records=True, cells=True))
     keys = (replace(key, path=key.path.replace("$[0]", "$", 1)) for key in fitted.unknown_keys)
-    return FittedInput(fitted.value[0], tuple(keys))
+    return FittedInput(fitted.value[0], (*ignored, *keys))

@@ -1,33 +1,44 @@
 """Adds the text files of a directory. It reads local files, so it is not in the served module."""
 
+import asyncio
+import sys
 from pathlib import Path
 
 from pydantic import DirectoryPath
 
-from holon_actors import current_call, flow, flows
-from search.pipelines import add, decode, split
-from search.store import Document, Text
+from holon_actors import as_caller, flow, flows
+from holon_actors.distributed import CoordinatorClient
+from search.pipelines import add_file
+from search.store import Document
 
 SUFFIXES = {".md", ".rst", ".txt"}
 
 
 def files(directory: DirectoryPath) -> list[Path]:
-    found = sorted(directory.rglob("*"))
-    return [path for path in found if path.suffix.lower() in SUFFIXES and path.is_file()]
+    found = (path for path in directory.rglob("*") if path.suffix.lower() in SUFFIXES)
+    return sorted(path.absolute() for path in found if path.is_file() or not path.exists())
 
 
-def read(path: Path) -> Text:
-    return split(current_call().caller, str(path), decode(str(path), path.read_bytes()))
-
-
-def total(documents: list[Document]) -> dict[str, int]:
+def total(outcomes: list[flows.Ok[Document] | flows.Err]) -> dict[str, int]:
+    for error in (each.error for each in outcomes if isinstance(each, flows.Err)):
+        print(f"skipped: {error}", file=sys.stderr)
+    documents = [each.value for each in outcomes if isinstance(each, flows.Ok)]
     return {"documents": len(documents), "passages": sum(each.passages for each in documents)}
 
 
 ingest = flow(
-    flow(files, isolation="thread")
-    | flows.map(flow(read, isolation="thread") | add, concurrency=32)
-    | total,
+    flow(files, isolation="thread") | add_file.result().map(concurrency=32) | total,
     name="ingest",
     description="Add the text files below a directory.",
 )
+
+
+async def on_cluster(address: str, user: str, directory: str) -> dict[str, int]:
+    paths = files(Path(directory).resolve(strict=True))
+    async with CoordinatorClient([address]) as cluster:
+        with as_caller(user):
+            return total([each async for each in cluster.map(add_file.result(), paths)])
+
+
+if __name__ == "__main__":
+    print(asyncio.run(on_cluster(*sys.argv[1:])))

@@ -3,8 +3,9 @@
 import codecs
 import logging
 import re
+from pathlib import Path
 
-from holon_actors import flow, flows
+from holon_actors import Rejected, current_call, flow, flows
 from search.embedding import embed
 from search.store import Query, Text, nearest, save
 
@@ -34,6 +35,12 @@ def split(owner: str, name: str, text: str) -> Text:
     return Text(owner, name, text, [" ".join(words) for words in passages])
 
 
+def read(path: Path) -> Text:
+    if "\0" in (text := decode(str(path), path.read_bytes())):
+        raise Rejected(f"{path} is not a text file")
+    return split(current_call().caller, str(path), text)
+
+
 def passages(text: Text) -> list[str]:
     return text.passages
 
@@ -47,6 +54,7 @@ add = flow(
     | flows.merge(save),
     name="add",
 )
+add_file = flow(flow(read, isolation="thread") | add, name="add_file")
 
 find = flow(
     flows.parallel(query=flows.identity, vector=query_text | embed) | flows.merge(nearest),
