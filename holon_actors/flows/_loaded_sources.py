@@ -5,13 +5,14 @@ module is imported with `flow`: keep it light.
 """
 
 # `pathlib` takes too long to import.
-# ruff: noqa: PTH100, PTH119, PTH120, PTH122, PTH123
+# ruff: noqa: PTH100, PTH119, PTH120, PTH122
 
 from __future__ import annotations
 
 import os
 import sys
 from functools import partial
+from importlib.machinery import SourceFileLoader
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, NamedTuple
 
@@ -135,10 +136,11 @@ def _vars(value: ModuleType | object) -> dict[str, Any]:
 
 
 def _read(path: str) -> bytes:
-    if path.endswith((".so", ".pyd", ".pyc")) or not os.path.isfile(path):  # noqa: PTH113
+    is_special = os.path.exists(path) and not os.path.isfile(path)  # noqa: PTH110, PTH113
+    if is_special or path.endswith((".so", ".pyd", ".pyc")):  # such as /dev/stdin
         return b""
     try:
-        with open(path, "rb") as file:
-            return file.read()
+        # As an import does: a worker that has restarted itself gets the text of its first process.
+        return SourceFileLoader("", path).get_data(path)
     except OSError:
         return b""

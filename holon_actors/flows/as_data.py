@@ -253,9 +253,10 @@ def _own_isolation(leaf: AnyFlow) -> dict[str, Any]:
     a leaf are those of the worker.
     """
     original = namespace_of(leaf.body.wrapped_function).get(leaf.meta.name)
-    if isinstance(original, Flow) and original.settings.isolation != leaf.settings.isolation:
-        return {"isolation": leaf.settings.isolation}
-    return {}
+    if not isinstance(original, Flow) or not _same_function(original, leaf):
+        return {}
+    isolation = leaf.settings.isolation
+    return {} if original.settings.isolation == isolation else {"isolation": isolation}
 
 
 def _checked_nodes(tree: Any) -> list[Node]:

@@ -53,7 +53,10 @@ from holon_actors.flows.resources import Resource
 
 __all__ = ["fingerprint_of", "module_of"]
 
-_FILES_MAX = 200  # for one flow, which may be a function of a large library
+# For one flow.
+_FILES_MAX = 200
+_STEPS_MAX = 50_000
+_DOTS_MAX = 8  # imports that refer to each other would make a name longer and longer
 
 
 def fingerprint_of(flow: AnyFlow) -> str:
@@ -88,12 +91,16 @@ class _Walk:
         self._objects: dict[int, tuple[int, Any]] = {}  # by id: a number, and the object
         self._names: set[tuple[str, Dotted]] = set()
         self._files: set[str] = set()
-        # The packages of the flow's functions are the user's, even if they are installed.
+        # The packages of the flow's functions are the user's if they use Holon, even if installed.
         files = (space.get("__file__") for space in _namespaces(flow))
-        self._homes = tuple({_home_of(file) for file in files if isinstance(file, str)})
+        self._homes = tuple(
+            {_home_of(file) for file in files if isinstance(file, str) and _uses_holon(file)}
+        )
 
     def run(self) -> list[str]:
-        while self._pending:
+        for _ in range(_STEPS_MAX):
+            if not self._pending:
+                break
             with suppress(Exception):  # any attribute of a user's object may raise anything
                 self._pending.popleft()()
         return self._lines
@@ -214,7 +221,7 @@ class _Walk:
                 self._pending.append(partial(self._global, source, use))
 
     def _global(self, source: Source, dotted: Dotted) -> None:
-        if (source.path, dotted) in self._names:
+        if (source.path, dotted) in self._names or len(dotted) > _DOTS_MAX:
             return
         self._names.add((source.path, dotted))
         index, name = index_of(source.text), dotted[0]
@@ -267,6 +274,17 @@ def _closure(function: FunctionType) -> list[Any]:
 def _operands(code: CodeType, operation: str) -> tuple[str, ...]:
     steps = (step for each in nested(code) for step in dis.get_instructions(each))
     return tuple(sorted({step.argval for step in steps if step.opname == operation}))
+
+
+@lru_cache(maxsize=1024)
+def _uses_holon(path: str) -> bool:
+    """Return whether an installed file, or a file at the top of its package, mentions Holon."""
+    if not is_installed(path):
+        return False
+    home, paths = _home_of(path), [path]
+    with suppress(OSError):
+        paths += [home + name for name in os.listdir(home) if name.endswith(".py")]  # noqa: PTH208
+    return any(b"holon_actors" in source_at(each).text for each in paths)
 
 
 def _home_of(path: str) -> str:

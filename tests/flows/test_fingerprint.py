@@ -71,9 +71,9 @@ def load(tmp_path: Path) -> Load:
     """Load a new copy of the files, with one text replaced."""
     numbers = count()
 
-    def loaded(old: str = "", new: str = "") -> Flow[Any, Any]:
-        directory = tmp_path / f"shop{next(numbers)}"
-        directory.mkdir()
+    def loaded(old: str = "", new: str = "", parent: str = "") -> Flow[Any, Any]:
+        directory = tmp_path / parent / f"shop{next(numbers)}"
+        directory.mkdir(parents=True)
         assert any(old in text for text in FILES.values())
         for name, text in FILES.items():
             (directory / name).write_text(text.replace(old, new))
@@ -113,6 +113,10 @@ def test_comments_and_unrelated_code_do_not_count(load: Load, old: str, new: str
     assert fingerprint_of(load(old, new)) == fingerprint_of(load())
 
 
+def test_an_installed_application_agrees_with_its_checkout(load: Load) -> None:
+    assert fingerprint_of(load(parent="site-packages")) == fingerprint_of(load())
+
+
 def test_running_a_flow_does_not_change_its_fingerprint(load: Load) -> None:
     used = load()
     used(1)
@@ -124,6 +128,16 @@ def test_the_loaded_code_counts_and_not_the_file_as_it_is_now(load: Load, tmp_pa
     (tmp_path / "shop0/prices.py").write_text("broken(")
     (tmp_path / "shop0/rates.py").unlink()
     assert fingerprint_of(edited) == fingerprint_of(load())
+
+
+def test_imports_that_refer_to_themselves_end(tmp_path: Path) -> None:
+    package = tmp_path / "looped"
+    package.mkdir()
+    (package / "__init__.py").write_text("if False:\n    from .native import native\n")
+    (package / "main.py").write_text(
+        "from holon_actors import flow\n@flow\ndef f():\n    from . import native\n    native()\n"
+    )
+    assert len(fingerprint_of(load_flow(f"{package}/main.py"))) == 12
 
 
 def adder(amount: int, seen: list[int]) -> Flow[Any, Any]:

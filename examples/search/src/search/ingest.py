@@ -33,12 +33,13 @@ ingest = flow(
 )
 
 
-async def on_cluster(address: str, user: str, directory: str) -> dict[str, int]:
-    paths = files(Path(directory).resolve(strict=True))
+async def on_cluster(address: str, user: str, paths: list[Path]) -> dict[str, int]:
     async with CoordinatorClient([address]) as cluster:
         with as_caller(user):
             return total([each async for each in cluster.map(add_file.result(), paths)])
 
 
 if __name__ == "__main__":
-    print(asyncio.run(on_cluster(*sys.argv[1:])))
+    if len(sys.argv) != 4 or not Path(sys.argv[3]).is_dir():
+        sys.exit("usage: python -m search.ingest ADDRESS USER DIRECTORY")
+    print(asyncio.run(on_cluster(sys.argv[1], sys.argv[2], files(Path(sys.argv[3])))))

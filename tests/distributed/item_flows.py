@@ -1,12 +1,11 @@
-"""The flows that `test_each_on_a_cluster` runs."""
+"""The flows that `test_each_commands` runs."""
 
 import asyncio
 import logging
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 from holon_actors import flow
-
-GO_ON: list[bool] = []
 
 
 class Negative(Exception):
@@ -27,8 +26,8 @@ async def count(x: int) -> AsyncIterator[int]:
 
 
 @flow
-async def chatty() -> None:
+async def chatty(until: Path) -> None:
     logging.getLogger("chatty").warning("begun")
-    while not GO_ON:  # noqa: ASYNC110
+    while not until.exists():  # noqa: ASYNC110, ASYNC240
         await asyncio.sleep(0.01)
     raise Negative("ended")
