@@ -1,7 +1,9 @@
-"""Members and clients that are given relative paths of socket files."""
+"""Members and clients that are given relative paths of socket files, or misleading host names."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from pathlib import Path
 
 import pytest
@@ -9,6 +11,8 @@ import pytest
 from holon_actors import ActorSystem, ConfigError
 from holon_actors.distributed.consensus import RaftGroup
 from holon_actors.distributed.consensus.machines import Add, Counter
+from tests.support.forwarder import Forwarder
+from tests.support.waiting import until
 
 
 def url_of(folder: Path) -> str:
@@ -73,3 +77,29 @@ def test_two_ways_to_one_socket_file_are_one_address(
     members = {"a": "ipc://s", "b": f"{url_of(tmp_path)}/s"}
     with pytest.raises(ConfigError, match="the same address"):
         RaftGroup("a", members, Counter(), "a")
+
+
+@pytest.mark.system
+async def test_members_whose_names_led_to_themselves_find_each_other_once_the_names_are_correct(
+    tmp_path: Path,
+) -> None:
+    async with contextlib.AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        names = {name: await enter(Forwarder()) for name in "ab"}
+        members = {
+            name: f"{each.url.replace('127.0.0.1', 'localhost')}?peer=node"
+            for name, each in names.items()
+        }
+        systems = {
+            name: await enter(ActorSystem("node", bind="tcp://127.0.0.1:0", heartbeat=0.5))
+            for name in names
+        }
+        for name, other in ("ab", "ba"):
+            names[name].target = f"tcp://{systems[other].endpoint}"
+        a, b = (RaftGroup(n, members, Counter(), tmp_path / n, system=systems[n]) for n in names)
+        starting = asyncio.gather(enter(a), enter(b))
+        await until(lambda: all(len(s._remote.address_checks._checks) for s in systems.values()))
+        for name, each in names.items():
+            each.target = f"tcp://{systems[name].endpoint}"
+        await starting
+        assert await a.propose(Add(2), timeout=60.0) == 2
