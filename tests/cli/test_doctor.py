@@ -16,7 +16,7 @@ PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 
 
 def names(requirements):
-    return {requirement.split(">=")[0] for requirement in requirements}
+    return {re.split(r"\[|>=", requirement)[0] for requirement in requirements}
 
 
 def test_every_requirement_and_extra_of_the_package_is_checked():
@@ -28,7 +28,8 @@ def test_every_requirement_and_extra_of_the_package_is_checked():
 
 
 def test_an_extra_has_a_use_if_something_imports_it():
-    source = "\n".join(path.read_text() for path in (ROOT / "holon_actors").rglob("*.py"))
+    paths = [*(ROOT / "holon_actors").rglob("*.py"), *(ROOT / "transports").rglob("*.py")]
+    source = "\n".join(path.read_text() for path in paths)
     imported = set(re.findall(r"^ *(?:from|import) (\w+)", source, re.MULTILINE))
     imported.add("swagger_ui")  # only its files are read
     imported.add("cramjam")  # by aiokafka

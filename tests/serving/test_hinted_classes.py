@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -154,3 +155,39 @@ def test_of_a_file_that_was_loaded_twice_the_flow_in_use_decides(load: Any) -> N
     for module in (old, new, old):
         allow_hinted_classes(module.ship)
         assert loads(dumps(module.Order(1))) == module.Order(1)
+
+
+SCRIPT = """
+import asyncio, dataclasses, json, subprocess, sys
+from holon_actors import flow
+from holon_actors.distributed import Coordinator
+
+@dataclasses.dataclass
+class Parcel:
+    grams: int
+
+@flow
+def wrap(parcel: Parcel) -> list[Parcel]:
+    return [Parcel(parcel.grams + 20)]
+
+async def main(address):
+    async with Coordinator(workers=[address]) as coordinator:
+        assert await coordinator.execute(wrap, Parcel(100)) == [Parcel(120)]
+
+if __name__ == "__main__":
+    arguments = ["worker", __file__, "--bind", "tcp://127.0.0.1:0", "--json"]
+    command = [sys.executable, "-m", "holon_actors.cli", *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as worker:
+        try:
+            asyncio.run(main(json.loads(worker.stdout.readline())["address"]))
+        finally:
+            worker.kill()
+"""
+
+
+@pytest.mark.system
+def test_a_script_exchanges_its_classes_with_a_worker_that_has_loaded_it(tmp_path: Path) -> None:
+    script = tmp_path / "parcels.py"
+    script.write_text(SCRIPT)
+    done = subprocess.run([sys.executable, script], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr

@@ -97,15 +97,15 @@ def _read_records(value: Any) -> list[Any]:
     return [value.view(np.dtype((np.void, value.dtype)), np.ndarray)]
 
 
-def _records(array: np.ndarray) -> Any:  # type: ignore[type-arg]  # checked at run time
+def _records(array: np.ndarray) -> Any:
     return array.view(np.recarray)
 
 
-def _void(array: np.ndarray) -> Any:  # type: ignore[type-arg]  # as above
+def _void(array: np.ndarray) -> Any:
     return array[()]
 
 
-def _record(array: np.ndarray) -> Any:  # type: ignore[type-arg]  # as above
+def _record(array: np.ndarray) -> Any:
     return array.view(np.recarray)[()]
 
 
@@ -115,7 +115,7 @@ def _read_masked(value: Any) -> list[Any]:
     return [value.data, mask, value._fill_value, bool(value.hardmask)]
 
 
-def _masked(data: np.ndarray, mask: np.ndarray | None, fill_value: Any, hard: bool) -> Any:  # type: ignore[type-arg]  # as above
+def _masked(data: np.ndarray, mask: np.ndarray | None, fill_value: Any, hard: bool) -> Any:
     given = np.ma.nomask if mask is None else mask
     return np.ma.MaskedArray(data, given, fill_value=fill_value, hard_mask=hard, shrink=False)
 

@@ -129,7 +129,7 @@ def _read_multi_index(index: Any) -> list[Any]:
     return [list(index.levels), list(map(np.asarray, index.codes)), list(index.names)]
 
 
-def _multi_index(levels: list[pd.Index], codes: list[np.ndarray], names: list[Any]) -> Any:  # type: ignore[type-arg]  # checked at run time
+def _multi_index(levels: list[pd.Index], codes: list[np.ndarray], names: list[Any]) -> Any:
     return pd.MultiIndex(levels, codes, names=names, verify_integrity=True)
 
 

@@ -98,7 +98,8 @@ def check_table(value: Any) -> None:
     """Raise `CodecError` if a value is a table of pandas with a column that cannot be sent. Its
     slices may not show that: each may have values of only one of the column's types.
     """
-    shape = adapter_for(type(value))
+    cls: type = type(value)
+    shape = adapter_for(cls)
     if shape is not None and shape.name in ("pandas.DataFrame", "pandas.Series"):
         import_module(_PROVIDERS["pandas"]).check_columns(value)
 
