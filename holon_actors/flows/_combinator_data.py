@@ -74,7 +74,7 @@ def _error_classes() -> dict[str, list[type[Exception]]]:
     return found
 
 
-def _parallel(*branches: Any, names: list[str] | None) -> Any:
+def _parallel(*branches: Any, names: Any) -> Any:
     if names is None:
         return c.parallel(branches)
     fits = isinstance(names, list) and len(set(names)) == len(names) == len(branches)

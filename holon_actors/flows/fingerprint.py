@@ -259,7 +259,7 @@ def _function_of(value: Any) -> FunctionType | None:
 
 def _closure(function: FunctionType) -> list[Any]:
     """Return the values of a function's closure, except those that it assigns."""
-    code, values = function.__code__, []
+    code, values = function.__code__, list[Any]()
     if function.__closure__ is None:
         return values
     assigned = _operands(code, "STORE_DEREF")

@@ -69,5 +69,7 @@ async def test_the_user_is_warned_of_workers_with_other_code(on: str, tmp_path: 
     edited = tmp_path / FLOWS.name
     edited.write_text(FLOWS.read_text().replace("x / 2", "x / 3"))
     for command in ("run", "submit"):
-        code, _, errors = await holon(command, f"{edited}:halve", on, "--input=6")
+        code, out, errors = await holon(command, f"{edited}:halve", on, "--input=6")
         assert (code, errors.count("warning: ")) == (0, 1), command
+    code, out, errors = await holon("jobs", "result", out.strip(), on)
+    assert (code, out, errors.count("different code")) == (0, "3.0\n", 1)

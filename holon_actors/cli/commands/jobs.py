@@ -24,6 +24,7 @@ from holon_actors.cli.output.job_views import (
 )
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import ProgressBar, progress_bar
+from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import render, terminal_width
 from holon_actors.distributed import Job, JobDetails, JobError, JobNotFound, LogLine
@@ -126,7 +127,9 @@ async def _follow(cluster: JobApi, job_id: str, as_json: bool) -> None:
 
 async def _result(cluster: JobApi, job_id: str, as_json: bool) -> None:
     """Print the result. Raises the job's error, or `ItemsFailed` after the other results."""
-    info = (await cluster.describe(job_id)).info
+    details, warned = await cluster.describe(job_id), set[str]()
+    info = details.info
+    _warn(details, warned)
     job = cluster.job(job_id)
     with progress_bar(info.flow) as bar:
         watching = asyncio.create_task(_watch(job, bar))
@@ -136,12 +139,24 @@ async def _result(cluster: JobApi, job_id: str, as_json: bool) -> None:
             raise failure_of(info.flow, error) from error
         finally:
             watching.cancel()
+    if info.status == "running":
+        with suppress(JobError):  # the result is there, whatever has happened to the job since
+            _warn(await cluster.describe(job_id), warned)
     name = name_within(info.flow)
     result, failed = (result, None) if name is None else split_outcomes(name, result)
     width = None if as_json else terminal_width()
     click.echo(render(result, "json" if as_json else "auto", compact=as_json, terminal_width=width))
     if failed is not None:
         raise failed
+
+
+def _warn(details: JobDetails, warned: set[str]) -> None:
+    """Show the coordinator's warnings about a job, such as that of outdated code, once each."""
+    for line in details.log:
+        if (line.level, line.logger, line.worker) == ("WARNING", "holon_actors", ""):
+            if line.text not in warned:
+                note(f"warning: {line.text}")
+            warned.add(line.text)
 
 
 async def _watch(job: Job, bar: ProgressBar) -> None:

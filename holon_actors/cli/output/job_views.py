@@ -78,7 +78,8 @@ def trace_text(trace: JobTrace) -> str:
 
 def log_text(line: LogLine) -> str:
     """Return a line that a task has logged."""
-    return printable(f"{_time(line.at)} {line.level} {line.logger} at {line.worker}: {line.text}")
+    place = f" at {line.worker}" if line.worker else ""  # the coordinator's lines have none
+    return printable(f"{_time(line.at)} {line.level} {line.logger}{place}: {line.text}")
 
 
 def _lines(values: Iterable[tuple[str, Any]]) -> Iterator[str]:
