@@ -7,6 +7,7 @@ import os
 import secrets
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
@@ -18,8 +19,8 @@ from typing import Any
 import pytest
 
 from holon_actors.distributed import Coordinator
-from holon_actors.distributed.backends.batch_task import Answers, run_batch
-from holon_actors.distributed.backends.cluster import WorkerDied
+from holon_actors.distributed.backends.batch_task import run_batch
+from holon_actors.distributed.backends.cluster import Capacity, Labels, Outcome, Status, Task, WorkerDied
 from holon_actors.distributed.coordinator import coordinator as coordinator_module
 from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
@@ -42,35 +43,35 @@ class PoolCluster:
     url = "pool://"
 
     def __init__(self) -> None:
-        self.slots = {"p1": 1, "p2": 1}
-        self.is_lost = False
-        self.puts = 0
         self._pools: dict[str, ProcessPoolExecutor] = {}
+        self._busy: Counter[str] = Counter(p1=0, p2=0)
 
-    async def connect(self) -> None:
-        if self.is_lost:
-            raise ConnectionError("the pool is away")
+    async def connect(self) -> None: ...
 
-    async def workers(self) -> Mapping[str, int]:
-        await self.connect()
-        return dict(self.slots)
+    async def poll(self) -> Mapping[str, Capacity]:
+        return dict.fromkeys(self._busy, Capacity(1))
+
+    async def request(self, slots: Mapping[Labels, int]) -> None: ...
 
     async def put(self, value: Packed) -> Packed:
-        self.puts += 1
         return value
 
-    async def run(self, worker: str, batch: RunBatch, values: Sequence[Any]) -> Answers:
+    async def run(self, task: Task, report: Callable[[Status], None]) -> Outcome:
+        worker = task.worker or min(self._busy, key=self._busy.__getitem__)
         pool = self._pools.get(worker)
         if pool is None:
             pool = self._pools[worker] = ProcessPoolExecutor(1, get_context("spawn"))
+        self._busy[worker] += 1
         try:
-            return await asyncio.wrap_future(pool.submit(run_batch, batch, *values))
+            return await asyncio.wrap_future(pool.submit(run_batch, task.batch, *task.values))
         except asyncio.CancelledError:
             self._end(worker)
             raise
         except BrokenProcessPool as error:
             self._end(worker)
             raise WorkerDied from error
+        finally:
+            self._busy[worker] -= 1
 
     async def close(self) -> None:
         """The pools are for the next coordinator, too."""
@@ -122,15 +123,14 @@ class Foreign:
             text=True,
         )
         assert self.process.stdout is not None
-        self.address = self.process.stdout.readline().strip()
-        assert self.address
+        self.address, *self.client_address = self.process.stdout.readline().split()
+        self.url = f"dask://{self.address}" if kind == "dask" else "ray://auto"
+        self.environment = {**LOOPBACK, **RAY_TOKEN, "RAY_ADDRESS": self.address}
 
     def coordinator(self, patch: pytest.MonkeyPatch) -> Coordinator:
-        if self.kind == "dask":
-            return Coordinator(backend=f"dask://{self.address}")
-        for name, value in {**LOOPBACK, **RAY_TOKEN, "RAY_ADDRESS": self.address}.items():
+        for name, value in self.environment.items():
             patch.setenv(name, value)
-        return Coordinator(backend="ray://auto")
+        return Coordinator(backend=self.url)
 
     def end(self) -> None:
         self.process.communicate()

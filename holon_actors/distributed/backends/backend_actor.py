@@ -1,4 +1,4 @@
-"""Keeps up the connection to a cluster, with an actor for each of its workers."""
+"""Keeps up the connection to a cluster, and presents its capacity to a coordinator."""
 
 from __future__ import annotations
 
@@ -7,88 +7,99 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, PipeFailed, Terminated
-from holon_actors.distributed.backends.cluster import Cluster
-from holon_actors.distributed.backends.cluster_worker import ClusterWorker, Retire
-from holon_actors.distributed.backends.shared_values import SharedValues
+from holon_actors.distributed.backends.capacity import missing_slots, slots_by_labels
+from holon_actors.distributed.backends.cluster import Capacity, Cluster, Labels
+from holon_actors.distributed.backends.cluster_worker import ClusterWorker, Resize
+from holon_actors.distributed.backends.submitter import Submitter
 from holon_actors.distributed.peer_link import Linked, NotLinked
 
 __all__ = ["BackendActor"]
 
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
-class _Look:
-    """A timer message: see which workers there are."""
+class _Poll:
+    """A timer message."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Found:
-    workers: Mapping[str, int]
+    workers: Mapping[str, Capacity]
 
 
 class BackendActor(Actor):
-    """Has an actor for each worker of the cluster, and tells the coordinator why there is none."""
+    """Has a `ClusterWorker` for each set of labels in the cluster, and tells the coordinator why
+    there is none. `demand` returns the number of batches that wait, by the labels that they need.
+    """
 
     def __init__(
         self,
         cluster: Cluster,
         coordinator: ActorRef[Any],
-        demand: Callable[[], Mapping[frozenset[str], int]] = dict,
+        demand: Callable[[], Mapping[Labels, int]] = dict,
     ) -> None:
-        self._demand = demand
         self._cluster = cluster
         self._coordinator = coordinator
-        self._shared = SharedValues(cluster)
-        self._workers: dict[str, ActorRef[Any]] = {}
+        self._demand = demand
+        self._submitter = Submitter(cluster)
+        self._workers: dict[Labels, ActorRef[Any]] = {}
+        self._slots: Mapping[Labels, int] = {}
+        self._waited: Mapping[Labels, int] = {}  # the demand at the last poll
         self._is_connected = True  # `Coordinator.start` has done it
 
     def started(self) -> None:
         """Look for workers."""
-        self._look()
+        self.pipe_to_self(self._poll())
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Take in which workers there are."""
+        """Update the workers."""
         match message:
-            case _Look():
-                self._shared.forget()
-                self._look()
+            case _Poll():
+                self._submitter.values.forget()
+                self.pipe_to_self(self._poll())
             case _Found(workers=workers):
                 self._on_found(workers)
-                self.schedule(LOOK_S, _Look())
+                self.schedule(POLL_S, _Poll())
             case PipeFailed(error=error):
                 self._on_failure(error)
-                self.schedule(LOOK_S, _Look())
+                self.schedule(POLL_S, _Poll())
             case Terminated(ref=ref):
-                # If the cluster still has this worker it gets another actor, as a new one.
-                self._workers = {name: each for name, each in self._workers.items() if each != ref}
+                self._workers = {key: each for key, each in self._workers.items() if each != ref}
             case _:
                 self.unhandled(message)
 
-    def _look(self) -> None:
-        self.pipe_to_self(self._find())
-
-    async def _find(self) -> _Found:
+    async def _poll(self) -> _Found:
         if not self._is_connected:
             await self._cluster.connect()
             self._is_connected = True
             self._coordinator.tell(Linked(self._cluster.url, self.ref), self.ref)
-        return _Found(await self._cluster.workers())
+        workers = await self._cluster.poll()
+        slots, waiting = slots_by_labels(workers.values()), dict(self._demand())
+        # New slots are not in use yet, so the demand says nothing about them.
+        waited = self._waited if slots == self._slots else {}
+        await self._cluster.request(missing_slots(waiting, waited, slots, self._submitter.batch_s))
+        self._waited = waiting
+        return _Found(workers)
 
     def _on_failure(self, error: BaseException) -> None:
         self._is_connected = False
         reason = f"{type(error).__name__}: {error}"
         self._coordinator.tell(NotLinked(self._cluster.url, reason), self.ref)
-        self._shared.clear()
-        self._on_found({})
+        self._submitter.values.clear()
+        for worker in self._workers.values():
+            worker.stop()
+        self._workers, self._slots = {}, {}
 
-    def _on_found(self, workers: Mapping[str, int]) -> None:
-        for name, worker in self._workers.items():
-            if name not in workers:
-                worker.stop()
-            elif not workers[name]:
-                worker.tell(Retire())
-        for name, slots in workers.items():
-            if slots and name not in self._workers:
-                arguments = self._cluster, self._shared, self._coordinator, name, slots
-                worker = self._workers[name] = self.spawn(ClusterWorker, *arguments)
+    def _on_found(self, workers: Mapping[str, Capacity]) -> None:
+        self._submitter.workers = workers
+        self._slots = slots_by_labels(workers.values())
+        for labels in self._workers.keys() - self._slots.keys():
+            self._workers.pop(labels).tell(Resize(0))
+        for labels, slots in self._slots.items():
+            if labels in self._workers:
+                self._workers[labels].tell(Resize(slots))
+            else:
+                name = " ".join((self._cluster.url, *(f"[{each}]" for each in sorted(labels))))
+                arguments = self._submitter, self._coordinator, name, labels, slots
+                worker = self._workers[labels] = self.spawn(ClusterWorker, *arguments)
                 self.watch(worker)

@@ -2,57 +2,74 @@
 
 Each of their processes has one engine, on an event loop in a thread of its own, for all batches
 that it gets. So flows run there as they do on a `Worker`.
+
+A process has one version of a module at a time. For another version it closes its engine and
+unloads the modules. If other batches are still using them, the batch runs in a spare process.
 """
 
 from __future__ import annotations
 
 import asyncio
 import atexit
-import logging
-from collections import OrderedDict
-from collections.abc import Callable
+import math
+import time
+from collections import OrderedDict, deque
+from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, wait
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
 from threading import Lock, Thread
-from uuid import uuid4
+from typing import Any, TypeVar
 
-from holon_actors.distributed.backends.flow_code import load_flow
-from holon_actors.distributed.messages import BatchDone, RunBatch
+from holon_actors.distributed.backends.cluster import Outcome, Status
+from holon_actors.distributed.backends.flow_code import LoadedFlow, load_flow, sources_in
+from holon_actors.distributed.backends.installed_modules import InstalledModules
+from holon_actors.distributed.backends.spare_processes import SpareProcesses
+from holon_actors.distributed.messages import BatchDone, RunBatch, TasksReturned
 from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer
 from holon_actors.serving.lifecycle import flow_server
 
-__all__ = ["Answers", "process_token", "run_batch"]
+__all__ = ["WATCH_S", "Watch", "run_batch", "run_here"]
 
-Answers = list[BatchAnswer]
+T = TypeVar("T")
+# Called in the task's thread while a batch runs. Returns False to cancel the batch.
+Watch = Callable[[Status], bool]
 
+WATCH_S = 0.2  # between two calls
 _CONCURRENCY = 10_000  # the cluster limits how many batches come at a time
-_TIMEOUT_S = 86_400.0  # of a batch without a time limit
 _CLOSE_S = 30.0
 _FLOWS_MAX = 64  # that are kept loaded
-_LOOK_S = 0.2  # how often to look whether a batch was cancelled
+_LINES_MAX = 500  # in a `Status`
+_REPLACED_S = 30.0  # in which code that was replaced does not replace its successor
 
-
-@cache
-def process_token() -> str:
-    """Return what tells this process from others that had its address before."""
-    return uuid4().hex
+_starting = Lock()
 
 
 def run_batch(
-    batch: RunBatch,
-    code: Packed,
-    *values: Packed,
-    is_cancelled: Callable[[], bool] = lambda: False,
-) -> Answers:
-    """Run a batch, whose input comes in `values`, and return what a worker would answer."""
-    pieces = [replace(piece, value=value) for piece, value in zip(batch.input, values, strict=True)]
-    batch = replace(batch, input=pieces, version=None)
-    return _host().run(batch, code, is_cancelled)
+    batch: RunBatch, code: Packed, others: Packed, *values: Packed, watch: Watch = lambda _: True
+) -> Outcome:
+    """Run a batch, whose values come separately. Blocks until it is done."""
+    batch = replace(
+        batch,
+        input=[replace(each, value=value) for each, value in zip(batch.input, values, strict=True)],
+        others=None if batch.others is None else others,
+        version=None,
+    )
+    with _starting:
+        host = _host()
+    return host.run(batch, code, watch) or host.spares.run(batch, code, watch)
+
+
+def run_here(batch: RunBatch, code: Packed, watch: Watch) -> Outcome:
+    """Run a batch in a process that runs no other one."""
+    outcome = _host().run(batch, code, watch, is_alone=True)
+    assert outcome is not None
+    return outcome
 
 
 @cache
@@ -60,71 +77,142 @@ def _host() -> _Host:
     return _Host()
 
 
+@dataclass(frozen=True, slots=True)
+class _Served:
+    loaded: LoadedFlow
+    server: FlowServer
+
+
 class _Host:
-    """The engine of this process. It lives as long as the process."""
+    """The engine and the flows of this process. It lives as long as the process."""
 
     def __init__(self) -> None:
+        self.spares = SpareProcesses()
         self._loop = asyncio.new_event_loop()
         Thread(target=self._loop.run_forever, name="holon-tasks", daemon=True).start()
-        self._engine = asyncio.run_coroutine_threadsafe(self._start(), self._loop).result()
+        self._engine = self._wait(_started_engine())
         atexit.register(self._close)
         self._capture = LogCapture()
-        logging.getLogger().addHandler(self._capture)
+        self._capture.install()
         self._lock = Lock()
-        self._servers: OrderedDict[tuple[str, bytes], FlowServer] = OrderedDict()
+        self._modules = InstalledModules()
+        self._flows: OrderedDict[bytes, _Served] = OrderedDict()  # by their code
+        self._running: set[object] = set()
+        self._replaced: set[bytes] = set()  # the flows that were unloaded last
+        self._replaced_at = -math.inf
 
-    @staticmethod
-    async def _start() -> Engine:
-        engine = Engine(max_concurrency=_CONCURRENCY, name="cluster")
-        await engine.start()
-        return engine
+    def _wait(self, work: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:
+        return asyncio.run_coroutine_threadsafe(work, self._loop).result(timeout_s)
 
     def _close(self) -> None:
         """Close the resources of the flows, if the cluster lets this process exit in order."""
-        closing = asyncio.run_coroutine_threadsafe(self._engine.shutdown(0.0), self._loop)
-        closing.result(_CLOSE_S)
+        self.spares.close()
+        self._wait(self._engine.shutdown(0.0), _CLOSE_S)
 
-    def run(self, batch: RunBatch, code: Packed, is_cancelled: Callable[[], bool]) -> Answers:
-        """Run a batch. Blocks until it is done."""
-        server = self._server_of(batch.flow, code)
-        answers: Answers = []
-        done: Future[None] = Future()
-
-        def send(answer: BatchAnswer) -> None:
-            answers.append(answer)
-            if not isinstance(answer, BatchDone) or answer.took_s is not None:
-                done.set_result(None)
-
-        runner = BatchRunner(server, batch, self._loop.time, send, TaskLog(self._capture))
-
-        def begin() -> None:
-            try:
-                runner.begin()
-            except Exception as error:  # noqa: BLE001  # nothing else would end the wait below
-                done.set_exception(error)
-
-        self._loop.call_soon_threadsafe(begin)
+    def run(
+        self, batch: RunBatch, code: Packed, watch: Watch, *, is_alone: bool = False
+    ) -> Outcome | None:
+        """Run a batch. Returns None if this process cannot load its code now."""
+        token = object()
         try:
-            while not wait([done], _LOOK_S).done:
-                if is_cancelled():
-                    return answers
-            done.result()
-        finally:  # Ray interrupts the thread
-            if not done.done():
-                self._loop.call_soon_threadsafe(runner.cancel)
-        return answers
+            with self._lock:
+                served = self._load(batch.flow, code, is_alone=is_alone)
+                if served is None:
+                    return None
+                self._running.add(token)
+            return _Run(served, batch, self._loop, self._capture).outcome(watch)
+        finally:
+            self._running.discard(token)
 
-    def _server_of(self, name: str, code: Packed) -> FlowServer:
-        """Return what runs a flow. Each flow is loaded once."""
-        key = name, b"".join((code.content, *(code.buffers or ())))
-        with self._lock:
-            server = self._servers.pop(key, None)
-            if server is None:
-                catalog = Catalog({name: load_flow(code)})
-                server = flow_server(
-                    catalog, self._engine, self._loop, keeps_keys=False, timeout=_TIMEOUT_S
-                )
-            self._servers[key] = server
-            if len(self._servers) > _FLOWS_MAX:
-                self._servers.popitem(last=False)
-            return server
+    def _load(self, name: str, code: Packed, *, is_alone: bool) -> _Served | None:
+        key = b"".join((code.content, *(code.buffers or ())))
+        if key in self._flows and not self._modules.is_outdated():
+            self._flows.move_to_end(key)
+            return self._flows[key]
+        sources = sources_in(code)
+        if not self._modules.add(sources):
+            # Two programs that take turns would otherwise open their resources for each batch.
+            is_back = key in self._replaced and time.monotonic() < self._replaced_at + _REPLACED_S
+            if not is_alone and (self._running or is_back):
+                return None
+            self._unload()
+            self._modules.clear(sources)
+            self._modules.add(sources)
+        loaded = load_flow(code)
+        catalog = Catalog({name: loaded.flow})
+        server = flow_server(catalog, self._engine, self._loop, keeps_keys=False, timeout=math.inf)
+        served = self._flows[key] = _Served(loaded, server)
+        if len(self._flows) > _FLOWS_MAX:
+            self._flows.popitem(last=False)
+        return served
+
+    def _unload(self) -> None:
+        """Drop the flows, with their resources and the processes of their stages."""
+        self._replaced, self._replaced_at = set(self._flows), time.monotonic()
+        self._flows.clear()
+        old, self._engine = self._engine, self._wait(_started_engine())
+        wait([asyncio.run_coroutine_threadsafe(old.shutdown(0.0), self._loop)], _CLOSE_S)
+
+
+async def _started_engine() -> Engine:
+    engine = Engine(max_concurrency=_CONCURRENCY, name="cluster")
+    await engine.start()
+    return engine
+
+
+class _Run:
+    """One batch. It runs on the event loop, while the task's thread waits in `outcome`."""
+
+    def __init__(
+        self, served: _Served, batch: RunBatch, loop: asyncio.AbstractEventLoop, capture: LogCapture
+    ) -> None:
+        self._loaded = served.loaded
+        self._loop = loop
+        self._log = TaskLog(capture)
+        self._runner = BatchRunner(served.server, batch, loop.time, self._collect, self._log)
+        self._answers: list[BatchAnswer] = []
+        self._done: Future[None] = Future()
+        self._lines_lock = Lock()
+        self._lines: deque[LogLine] = deque(maxlen=_LINES_MAX)
+        self._logged = 0
+        self._returned: TasksReturned | None = None
+
+    def outcome(self, watch: Watch) -> Outcome:
+        """Run the batch until it is done or cancelled."""
+        self._loop.call_soon_threadsafe(self._begin)
+        try:
+            while not wait([self._done], WATCH_S).done:
+                if not watch(self._status(self._log.take(live=True))):
+                    return Outcome([])
+                self._loop.call_soon_threadsafe(self._give_back)
+            self._done.result()
+        finally:  # Ray interrupts the thread
+            if not self._done.done():
+                self._loop.call_soon_threadsafe(self._runner.cancel)
+        return Outcome(self._answers, self._status(self._log.take()))
+
+    def _begin(self) -> None:
+        try:
+            self._loaded.register_classes()
+            self._runner.begin()
+        except Exception as error:  # noqa: BLE001  # nothing else would end the wait
+            self._done.set_exception(error)
+
+    def _give_back(self) -> None:
+        if not self._done.done():
+            self._returned = self._runner.give_back() or self._returned
+
+    def _collect(self, answer: BatchAnswer) -> None:
+        if isinstance(answer, BatchDone) and answer.log:
+            self._status(answer.log)
+            answer = replace(answer, log=None)
+        self._answers.append(answer)
+        if not isinstance(answer, BatchDone) or answer.took_s is not None:
+            self._done.set_result(None)
+
+    def _status(self, new_lines: list[LogLine] | None) -> Status:
+        with self._lines_lock:
+            self._lines += new_lines or ()
+            self._logged += len(new_lines or ())
+            is_waiting = self._runner.nesting.waits > 0
+            return Status(tuple(self._lines), self._logged, is_waiting, self._returned)

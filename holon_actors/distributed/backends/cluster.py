@@ -2,18 +2,71 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from holon_actors.distributed.messages import RunBatch
+from holon_actors.distributed.messages import RunBatch, TasksReturned
 from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.worker.batch_runner import BatchAnswer
 
-__all__ = ["Cluster", "WorkerDied"]
+__all__ = ["Capacity", "Cluster", "Labels", "NotStarted", "Outcome", "Status", "Task", "WorkerDied"]
+
+Labels = frozenset[str]
 
 
 class WorkerDied(Exception):
-    """The process that had a batch has ended. The batch may have run."""
+    """The process that had a batch has exited, or is unreachable. The batch may have run."""
+
+
+class NotStarted(Exception):
+    """The cluster has not started a batch, and never will."""
+
+
+@dataclass(frozen=True, slots=True)
+class Capacity:
+    """What a worker of a cluster can run at a time."""
+
+    slots: int
+    resources: Mapping[str, float] = field(default_factory=dict)  # a batch takes 1 of each label
+
+    def has(self, labels: Labels) -> bool:
+        """Return whether the worker can run a batch that requires these labels."""
+        return all(self.resources.get(label, 0) >= 1 for label in labels)
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """A batch for a cluster."""
+
+    batch: RunBatch  # without its values
+    values: list[Any]  # for `run_batch`: each is a `Packed`, or what `Cluster.put` has returned
+    worker: str | None = None  # the only one that may run it; otherwise the cluster chooses
+
+    @property
+    def labels(self) -> Labels:
+        """The labels that the batch requires."""
+        return frozenset(self.batch.requires or ())
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """The state of a running batch. A later one replaces it, so one may be skipped."""
+
+    log: tuple[LogLine, ...] = ()  # the last lines
+    logged: int = 0  # the number of all lines
+    is_waiting: bool = False  # for other jobs, and so without a slot
+    returned: TasksReturned | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What a worker would send for a batch, with the log in `status`."""
+
+    answers: list[BatchAnswer]
+    status: Status = Status()
+    worker: str = ""  # where it ran
 
 
 class Cluster(Protocol):
@@ -25,24 +78,28 @@ class Cluster(Protocol):
         """Connect, or connect again."""
         ...
 
-    async def workers(self) -> Mapping[str, int]:
-        """Return the workers that are there now, with the number of batches that each runs at a
-        time: 0 for one that is about to end.
+    async def poll(self) -> Mapping[str, Capacity]:
+        """Return the workers that accept tasks now, by name. Also reports the status of the tasks
+        in flight.
         """
         ...
 
+    async def request(self, slots: Mapping[Labels, int]) -> None:
+        """Show an autoscaler how many more slots are needed. Replaces the last request."""
+        ...
+
     async def put(self, value: Packed) -> Any:
-        """Put a large value where all workers find it. Returns what stands for it in `run`. The
+        """Put a large value where all workers find it. Returns what to use in `Task.values`. The
         value is removed when nothing refers to that any more.
         """
         ...
 
-    async def run(self, worker: str, batch: RunBatch, values: Sequence[Any]) -> list[BatchAnswer]:
-        """Have a worker call `run_batch`. Raises `WorkerDied`. If this is cancelled nobody needs
-        the results.
+    async def run(self, task: Task, report: Callable[[Status], None]) -> Outcome:
+        """Have a worker call `run_batch`, at most once. Raises `WorkerDied` and `NotStarted`.
+        Cancelling this cancels the batch.
         """
         ...
 
     async def close(self) -> None:
-        """Disconnect. The cluster goes on."""
+        """Disconnect. The cluster keeps running."""
         ...

@@ -1,4 +1,4 @@
-"""The actor that stands for a worker of a cluster."""
+"""The actor that a coordinator sees as a worker: all slots of a cluster with the same labels."""
 
 from __future__ import annotations
 
@@ -6,110 +6,173 @@ import asyncio
 from dataclasses import dataclass, replace
 from typing import Any
 
+from holon_actors import __version__
 from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.remote.error_codec import describe
-from holon_actors.distributed.backends.cluster import Cluster, WorkerDied
-from holon_actors.distributed.backends.flow_code import FlowCode
-from holon_actors.distributed.backends.shared_values import SharedValues
+from holon_actors.distributed.backends.cluster import (
+    Labels,
+    NotStarted,
+    Outcome,
+    Status,
+    WorkerDied,
+)
+from holon_actors.distributed.backends.submitter import Submitter
 from holon_actors.distributed.messages import (
+    BatchCrashed,
     BatchDone,
+    BatchLogged,
+    BatchRefused,
     CancelBatch,
     RunBatch,
+    SlotsChanged,
+    TasksReturned,
     WorkerLeaving,
     WorkerReady,
 )
-from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling.worker import ANY_FLOW
-from holon_actors.distributed.worker.batch_runner import BatchAnswer
-from holon_actors.serving import FlowNotServed
 
-__all__ = ["ClusterWorker", "Retire"]
+__all__ = ["ClusterWorker", "Resize"]
 
 
-class Retire:
-    """The cluster is about to end this worker, which finishes what it has."""
+@dataclass(frozen=True, slots=True)
+class Resize:
+    """The number of slots now. With none, the actor stops after its batches."""
+
+    slots: int
 
 
 @dataclass(frozen=True, slots=True)
 class _Ended:
-    """The answers to a batch, or None if its worker died."""
-
     lease: int
-    answers: list[BatchAnswer] | None
+    outcome: Outcome
+
+
+@dataclass(slots=True)
+class _InFlight:
+    task: asyncio.Task[Any] | None = None
+    logged: int = 0  # lines that the coordinator was sent
+    returned: TasksReturned | None = None  # likewise
+
+    def new_lines(self, status: Status) -> list[LogLine]:
+        """Return the lines that no earlier call has returned."""
+        count = status.logged - self.logged
+        if count <= 0:
+            return []
+        self.logged = status.logged
+        lines = list(status.log[-count:])
+        if count > len(lines):
+            text = f"lines dropped because tasks wrote them too quickly: {count - len(lines):,}"
+            lines.insert(0, LogLine(lines[0].at, "WARNING", "holon_actors", text))
+        return lines
 
 
 class ClusterWorker(Actor):
-    """Answers a coordinator as a worker does. It ends when the cluster's worker has ended, so that
-    the coordinator gives its batches to others.
+    """Replies to a coordinator as a worker does. Its slots only limit the batches in flight: the
+    cluster decides where each one runs.
     """
 
     def __init__(
         self,
-        cluster: Cluster,
-        shared: SharedValues,
+        submitter: Submitter,
         coordinator: ActorRef[Any],
         name: str,
+        labels: Labels,
         slots: int,
     ) -> None:
-        self._cluster = cluster
-        self._shared = shared
+        self._submitter = submitter
         self._coordinator = coordinator
         self._name = name
+        self._labels = labels
         self._slots = slots
-        self._running: dict[int, asyncio.Task[Any] | None] = {}  # by lease
-        self._is_leaving = False
+        self._running: dict[int, _InFlight] = {}  # by lease
+        self._waiting: set[int] = set()  # the leases that use no slot
 
     def started(self) -> None:
-        """Take batches of any flow."""
-        ready = WorkerReady(self._name, self._slots, [[*ANY_FLOW, True]])
-        self._coordinator.tell(ready, self.ref)
+        """Accept batches of any flow."""
+        self._offer()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Run a batch, or cancel it."""
         match message:
-            case RunBatch():
-                self._running[message.lease] = None
+            case RunBatch(lease=lease) if not self._slots:
+                self._tell(BatchRefused(lease, "the workers have left"))
+            case RunBatch(lease=lease):
+                self._running[lease] = _InFlight()
                 self.pipe_to_self(self._run(message))
             case CancelBatch(lease=lease):
-                task = self._running.pop(lease, None)
-                if task is not None:
-                    task.cancel()
-            case _Ended(answers=None):
-                self.stop()
-            case _Ended(lease=lease, answers=list(answers)):
-                if lease in self._running:  # else it was cancelled
-                    del self._running[lease]
-                    for answer in answers:
-                        self._coordinator.tell(answer, self.ref)
-            case Retire():
-                if not self._is_leaving:
-                    self._is_leaving = True
-                    self._coordinator.tell(WorkerLeaving(), self.ref)
+                self._cancel(lease)
+            case _Ended(lease=lease, outcome=outcome):
+                self._finish(lease, outcome)
+            case Resize(slots=slots):
+                if slots != self._slots:
+                    self._slots = slots
+                    self._offer()
             case _:
                 self.unhandled(message)
-        if self._is_leaving and not self._running:
+        if not self._slots and not self._running:
             self.stop()
+
+    def _tell(self, message: Any) -> None:
+        self._coordinator.tell(message, self.ref)
+
+    def _offer(self) -> None:
+        flows, labels = [[*ANY_FLOW, True]], sorted(self._labels)
+        ready = WorkerReady(self._name, self._slots, flows, __version__, labels=labels)
+        self._tell(ready if self._slots else WorkerLeaving())
 
     async def _run(self, batch: RunBatch) -> _Ended:
         lease = batch.lease
         if lease not in self._running:
-            return _Ended(lease, [])
-        self._running[lease] = asyncio.current_task()
+            return _Ended(lease, Outcome([]))
+        self._running[lease].task = asyncio.current_task()
         try:
-            return _Ended(lease, await self._answers(batch))
-        except WorkerDied:
-            return _Ended(lease, None)
+            outcome = await self._submitter.run(batch, lambda status: self._report(lease, status))
+        except WorkerDied as error:
+            outcome = Outcome([BatchCrashed(lease, str(error))])
+        except NotStarted as error:
+            outcome = Outcome([BatchRefused(lease, str(error))])
         except Exception as error:  # noqa: BLE001  # of the cluster, or of loading the flow there
             failed = BatchDone(lease, batch.start, batch.start, None, describe(error), 0.0)
-            return _Ended(lease, [failed])
+            outcome = Outcome([failed])
+        return _Ended(lease, outcome)
 
-    async def _answers(self, batch: RunBatch) -> list[BatchAnswer]:
-        code = batch.code
-        if not isinstance(code, FlowCode):
-            raise FlowNotServed(batch.flow, batch.version, ())
-        values = [await self._shared.get(code.packed)]
-        values += [await self._shared.get(piece.value) for piece in batch.input]
-        pieces = [replace(piece, value=Packed(b"")) for piece in batch.input]
-        return await self._cluster.run(
-            self._name, replace(batch, input=pieces, code=None, keep_above=None), values
-        )
+    def _report(self, lease: int, status: Status) -> None:
+        running = self._running.get(lease)
+        if running is not None:
+            if lines := running.new_lines(status):
+                self._tell(BatchLogged(lease, lines))
+            self._note_returned(running, status)
+            self._note_waiting(lease, is_waiting=status.is_waiting)
+
+    def _note_returned(self, running: _InFlight, status: Status) -> None:
+        if status.returned not in (None, running.returned):
+            running.returned = status.returned
+            self._tell(status.returned)
+
+    def _note_waiting(self, lease: int, *, is_waiting: bool) -> None:
+        if is_waiting != (lease in self._waiting):
+            self._waiting ^= {lease}
+            self._tell(SlotsChanged(0, len(self._waiting)))
+
+    def _cancel(self, lease: int) -> None:
+        running = self._running.pop(lease, None)
+        self._note_waiting(lease, is_waiting=False)
+        if running is not None and running.task is not None:
+            running.task.cancel()
+
+    def _finish(self, lease: int, outcome: Outcome) -> None:
+        running = self._running.pop(lease, None)
+        if running is None:
+            return  # it was cancelled
+        self._note_waiting(lease, is_waiting=False)
+        self._note_returned(running, outcome.status)
+        lines = running.new_lines(outcome.status)
+        for answer in outcome.answers:
+            if isinstance(answer, BatchDone):
+                self._tell(replace(answer, log=lines or None, worker=outcome.worker))
+            else:
+                if lines:
+                    self._tell(BatchLogged(lease, lines))
+                self._tell(answer)
+            lines = []

@@ -1,25 +1,51 @@
 """A Dask cluster. Nothing of Dask is imported before `connect`.
 
-Each batch is sent to the worker that the coordinator has chosen, and to no other. So Dask does not
-run it again elsewhere when that worker dies: the coordinator decides about that.
+Dask's scheduler places the batches. `dask_plugin` makes sure that each starts at most once, so that
+the coordinator decides about retries.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import pickle
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from itertools import count
 from typing import Any
 from uuid import uuid4
 
-from holon_actors.distributed.backends.batch_task import Answers, process_token, run_batch
-from holon_actors.distributed.backends.cluster import WorkerDied
-from holon_actors.distributed.messages import RunBatch
+from holon_actors.distributed.backends.cluster import (
+    Capacity,
+    Labels,
+    NotStarted,
+    Outcome,
+    Status,
+    Task,
+    WorkerDied,
+)
+from holon_actors.distributed.backends.dask_moves import (
+    GiveUp,
+    Move,
+    TaskState,
+    WorkerLoad,
+    next_step,
+)
+from holon_actors.distributed.backends.replies import reply_of
 from holon_actors.distributed.packed import Packed
 
 __all__ = ["DaskCluster"]
 
 CONNECT_S = 10.0
-ANSWER_S = 10.0
+_WORKER_WAIT_S = 2.0  # of `scatter`, for a worker to exist
+
+
+@dataclass(slots=True)
+class _Submitted:
+    task: Task
+    report: Callable[[Status], None]
+    # Polls that may see it unstarted. It doubles with each move, as fetching its input takes time.
+    patience: int
+    step: asyncio.Future[Move | GiveUp] = field(default_factory=asyncio.Future)
 
 
 class DaskCluster:
@@ -29,12 +55,15 @@ class DaskCluster:
         self.url = url
         self._place = place
         self._client: Any = None
-        self._tokens: dict[str, str] = {}  # of the processes, by the address of the worker
+        self._submitted: dict[str, _Submitted] = {}  # by key
+        self._placeholders: dict[Labels, list[Any]] = {}  # their futures
 
     async def connect(self) -> None:
-        """Connect to the scheduler. Raises `OSError`."""
+        """Connect to the scheduler. Raises `OSError`, and `ImportError` if it has no Holon."""
         import dask  # noqa: PLC0415  # slow to import, as the next
         from distributed import Client  # noqa: PLC0415
+
+        from holon_actors.distributed.backends.dask_plugin import Claims  # noqa: PLC0415
 
         await self.close()
         protocol = "tls" if dask.config.get("distributed.comm.require-encryption") else "tcp"
@@ -42,83 +71,144 @@ class DaskCluster:
         client = Client(address, asynchronous=True, set_as_default=False, timeout=CONNECT_S)
         try:
             await client
+            await reply_of(client.register_plugin(Claims()))
+            await reply_of(client.scheduler.holon_open(client=client.id))
         except BaseException:
             await client.close()
             raise
         self._client = client
 
-    async def workers(self) -> Mapping[str, int]:
-        """Return the addresses of the workers, with their threads."""
-        async with asyncio.timeout(ANSWER_S):
-            running = await self._client.scheduler.ncores_running()
-            every = await self._client.scheduler.ncores()
-        self._tokens = {at: token for at, token in self._tokens.items() if at in every}
-        return {worker: running.get(worker, 0) for worker in every}
+    async def poll(self) -> Mapping[str, Capacity]:
+        """Return the running workers by their addresses, and move the tasks that are stuck."""
+        client = self._client
+        found = await reply_of(
+            client.scheduler.holon_poll(client=client.id, keys=[*self._submitted])
+        )
+        if found is None:
+            raise ConnectionError("the connection to the scheduler was lost")
+        for key, status in found["statuses"].items():
+            if key in self._submitted:
+                self._submitted[key].report(pickle.loads(status))  # noqa: S301  # as all of Dask
+        workers = {name: WorkerLoad(*load) for name, load in sorted(found["workers"].items())}
+        for key, state in found["tasks"].items():
+            each = self._submitted.get(key)
+            if each is not None and not each.step.done():
+                is_overdue, each.patience = each.patience <= 0, each.patience - 1
+                step = next_step(each.task, TaskState(*state), workers, is_overdue=is_overdue)
+                if step is not None:
+                    each.step.set_result(step)
+        return {name: worker.capacity for name, worker in workers.items()}
 
-    async def _token_of(self, worker: str) -> str:
-        """Return what tells the process of a worker from the next one at its address. Raises the
-        error if the worker has no Holon.
-        """
-        token = self._tokens.get(worker)
-        if token is None:
-            found = await self._client.run(process_token, workers=[worker], on_error="return")
-            token = found.get(worker)
-            if token is None or isinstance(token, OSError):
-                raise WorkerDied
-            if isinstance(token, Exception):
-                raise token
-            self._tokens[worker] = token
-        return token
+    async def request(self, slots: Mapping[Labels, int]) -> None:
+        """Keep a placeholder task at the scheduler for each slot. No worker can run them."""
+        from holon_actors.distributed.backends.dask_plugin import BACKLOG  # noqa: PLC0415
+
+        for labels in self._placeholders.keys() | slots.keys():
+            futures = self._placeholders.setdefault(labels, [])
+            while len(futures) > slots.get(labels, 0):
+                futures.pop().release()
+            resources = dict.fromkeys((BACKLOG, *labels), 1)
+            while len(futures) < slots.get(labels, 0):
+                key = f"{BACKLOG}-{uuid4().hex}"
+                futures.append(self._client.submit(int, key=key, resources=resources))
 
     async def put(self, value: Packed) -> Any:
-        """Put a value in the memory of a worker."""
+        """Put a value in the memory of a worker. If that fails, it is sent with each task."""
         try:
-            return await self._client.scatter(value, hash=False)
-        except OSError as error:  # also if it takes too long
-            raise WorkerDied from error
+            return await self._client.scatter(value, hash=False, timeout=_WORKER_WAIT_S)
+        except Exception:  # noqa: BLE001  # a lasting cause shows in the task
+            return value
 
-    async def run(self, worker: str, batch: RunBatch, values: Sequence[Any]) -> Answers:
-        """Run a batch on one worker."""
-        from distributed.client import FutureCancelledError  # noqa: PLC0415
-        from distributed.comm import CommClosedError  # noqa: PLC0415
-        from distributed.scheduler import KilledWorker, NoValidWorkerError  # noqa: PLC0415
-
-        token = await self._token_of(worker)
-        future = self._client.submit(
-            *(_run_batch, token, batch, *values),
-            key=f"{batch.flow}-{uuid4().hex}",  # Dask's dashboard shows the first part
-            workers=[worker],
-            allow_other_workers=False,
-        )
-        try:
-            answers: Answers | None = await future
-        except (CommClosedError, FutureCancelledError, KilledWorker, NoValidWorkerError) as error:
-            raise WorkerDied from error  # or the connection is lost
-        finally:
-            future.release()
-        if answers is None:
-            self._tokens.pop(worker, None)
-            raise WorkerDied
-        return answers
+    async def run(self, task: Task, report: Callable[[Status], None]) -> Outcome:
+        """Run a batch where Dask chooses, or at `task.worker`."""
+        client, worker = self._client, task.worker
+        if client is None or client.status != "running":
+            raise NotStarted("the scheduler is unreachable")
+        moves = count()
+        while True:
+            key = f"{task.batch.flow}-{uuid4().hex}"  # Dask's dashboard shows the first part
+            future = _submit(client, key, task, worker)
+            submitted = self._submitted[key] = _Submitted(task, report, 2 ** next(moves))
+            try:
+                result = await _settled(client, key, future, submitted)
+            finally:
+                del self._submitted[key]
+                future.release()
+            if isinstance(result, Outcome):
+                return result
+            worker = result.worker
 
     async def close(self) -> None:
         """Disconnect."""
         client, self._client = self._client, None
-        self._tokens.clear()
+        self._placeholders.clear()
         if client is not None:
             await client.close()
 
 
-def _run_batch(token: str, batch: RunBatch, *values: Packed) -> Answers | None:
-    """Run a batch in the process that it is for. Returns None in one that has its address now."""
-    if process_token() != token:
-        return None
-    return run_batch(batch, *values, is_cancelled=_is_cancelled)
+def _submit(client: Any, key: str, task: Task, worker: str | None) -> Any:
+    # A worker that cannot unpickle a task loses its connection. This function is pickled by value
+    # and its argument is bytes, so a worker without Holon raises an ordinary error.
+    def run(arguments: bytes, *shared: Any) -> Any:
+        import pickle  # noqa: PLC0415
+
+        from holon_actors.distributed.backends.dask_task import run_claimed  # noqa: PLC0415
+
+        return run_claimed(*pickle.loads(arguments), *shared)  # noqa: S301  # as all of Dask
+
+    shared = [each for each in task.values if not isinstance(each, Packed)]
+    if any(each.status != "finished" for each in shared):
+        raise NotStarted("its input was lost with a worker")
+    values = [each if isinstance(each, Packed) else None for each in task.values]
+    return client.submit(
+        *(run, pickle.dumps((client.id, key, task.batch, values)), *shared),
+        key=key,
+        workers=None if worker is None else [worker],
+        resources=dict.fromkeys(task.labels, 1) or None,
+    )
 
 
-def _is_cancelled() -> bool:
-    """Return whether nobody waits for the task of this thread any more."""
-    from distributed.worker import get_worker, thread_state  # noqa: PLC0415  # see `connect`
+async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) -> Outcome | Move:
+    """Wait for the outcome of a task, or until it has been recalled to be moved."""
+    result = asyncio.ensure_future(_result_of(future))
+    try:
+        while True:
+            both: list[asyncio.Future[Any]] = [result, submitted.step]
+            await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+            step = result.result() if result.done() else submitted.step.result()
+            if isinstance(step, Outcome):
+                return step
+            if isinstance(step, GiveUp) and step.has_started:
+                raise WorkerDied(step.reason)
+            if await _recall(client, key):
+                if isinstance(step, Move):
+                    return step
+                raise NotStarted(step.reason)
+            if result.done() and isinstance(ended := result.result(), GiveUp):
+                raise WorkerDied(ended.reason)
+            submitted.step = asyncio.Future()  # it has started meanwhile
+    finally:
+        result.cancel()
 
-    task = get_worker().state.tasks.get(thread_state.key)
-    return task is None or task.state == "cancelled"
+
+async def _result_of(future: Awaitable[Outcome | None]) -> Outcome | GiveUp:
+    from distributed.client import FutureCancelledError  # noqa: PLC0415  # see `connect`
+    from distributed.comm import CommClosedError  # noqa: PLC0415
+    from distributed.scheduler import KilledWorker, NoValidWorkerError  # noqa: PLC0415
+
+    try:
+        return await future or GiveUp("its worker was lost")
+    except (CommClosedError, FutureCancelledError, KilledWorker, NoValidWorkerError) as error:
+        return GiveUp(f"{type(error).__name__}: {error}")
+
+
+async def _recall(client: Any, key: str) -> bool:
+    """Return True if a batch has not started. It then never will. Raises `WorkerDied` if the
+    scheduler does not reply.
+    """
+    try:
+        return bool(
+            await reply_of(client.scheduler.holon_claim(client=client.id, key=key, worker=""))
+        )
+    except Exception as error:  # a closed client raises errors of many types
+        raise WorkerDied("the connection to the scheduler was lost") from error

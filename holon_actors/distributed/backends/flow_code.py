@@ -1,38 +1,41 @@
-"""The code of a flow, for clusters that have only Holon itself."""
+"""The code of a flow, for clusters that have only Holon and the flow's libraries."""
 
 from __future__ import annotations
 
+import dis
+import io
+import os
 import pickle
 import pickletools
 import sys
-from contextlib import suppress
+import zlib
 from dataclasses import dataclass
+from functools import cache, lru_cache
 from importlib import import_module
-from importlib.util import decode_source
-from pathlib import Path
-from types import ModuleType
+from types import CodeType
 from typing import Any
 
 from holon_transports.codec import register_message
 from holon_transports.codec.registry import REGISTRY
 
+from holon_actors.distributed.backends.own_modules import Source, sources_of
 from holon_actors.distributed.packed import Packed, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
-from holon_actors.interprocess.context_parts import code_dumps
-from holon_actors.interprocess.module_places import PLACES, Place, import_roots, with_places
+from holon_actors.interprocess import module_places
+from holon_actors.interprocess.context_parts import code_pickler
 from holon_actors.runtime import UnpicklableFlow
 
-__all__ = ["FlowCode", "load_flow"]
+__all__ = ["FlowCode", "LoadedFlow", "load_flow", "sources_in"]
 
 _VALUES = ("numpy",)  # modules whose values arrive only where they are loaded
+_PROGRAM = os.urandom(8).hex()
 
 
 @dataclass(frozen=True, slots=True)
 class FlowCode:
-    """A pickled flow, with the message classes of the main script.
-
-    A flow file is sent along. Other modules are sent by name: the cluster has to have them.
+    """A pickled flow, with the message classes of the main script and the source of the program's
+    own modules. Installed packages are sent by name: the cluster has to have them.
     """
 
     packed: Packed
@@ -45,76 +48,103 @@ class FlowCode:
         if isinstance(served, str):
             raise ConfigError(f"{served!r}: a backend has no flows by name; pass the flow itself")
         made = served if isinstance(served, Flow) else flow(served)
-        found = ((name, REGISTRY.find(name)) for name in REGISTRY.names())
-        messages = [
-            (name, each)
-            for name, each in found
-            if each is not None and each.__module__ == "__main__" and "<" not in each.__qualname__
-        ]
         modules = [name for name in _VALUES if name in sys.modules]
         try:
-            code = code_dumps((messages, made))
-            places = pickle.dumps(with_places(_Roots()))
-            return cls(pack([modules, _flow_files_in(code), places, code]))
+            code, named = _pickled((_script_classes(), made))
+            return cls(pack([_this_process(), _compressed(sources_of(named)), modules, code]))
         except Exception as error:  # code of users may run while it is pickled
             reason = f"{type(error).__name__}: {error}"
             raise UnpicklableFlow(made.meta.name, type(made).__name__, reason) from error
 
 
-class _Roots:
-    """Unpickling it lets a process import the packages of flow files, if its machine has them."""
+@dataclass(frozen=True, slots=True)
+class LoadedFlow:
+    """A flow in a process of the cluster."""
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        # The others have noted places, and are found without `sys.path`.
-        entries = {str(Path(entry).resolve()) for entry in sys.path}
-        roots = sorted(entries.intersection(import_roots().values()))
-        return (_append_roots, (roots,)) if roots else (tuple, ())
+    flow: Flow[Any, Any]
+    classes: list[tuple[str, type]]  # of the main script, by wire name
+
+    def register_classes(self) -> None:
+        """Let values be decoded as these classes. Another script may have used the same names."""
+        for name, cls in self.classes:
+            if REGISTRY.find(name) is not cls:
+                register_message(cls, name=name)
 
 
-def _append_roots(roots: list[str]) -> None:
-    sys.path += [root for root in roots if root not in sys.path and Path(root).is_dir()]
-
-
-def _flow_files_in(code: bytes) -> list[list[str]]:
-    """Return name, path and source of the flow files that pickled code names. A file that has been
-    deleted since it was loaded is left out.
+def sources_in(packed: Packed) -> tuple[Source, ...]:
+    """Return the modules that must be importable before `load_flow`. The process that has sent the
+    code needs none.
     """
-    texts = {value for _, value, _ in pickletools.genops(code) if isinstance(value, str)}
-    found = []
-    for name, place in PLACES.items():
-        if place.is_flow_file and name in texts and name in sys.modules:
-            with suppress(FileNotFoundError):
-                found.append([name, place.path, decode_source(Path(place.path).read_bytes())])
+    sender, sources, _, _ = unpack(packed)
+    if sender == _this_process():
+        return ()
+    # It comes from the program with the coordinator, which may run anything here.
+    found: tuple[Source, ...] = pickle.loads(zlib.decompress(sources))  # noqa: S301
     return found
 
 
-def load_flow(packed: Packed) -> Flow[Any, Any]:
+def load_flow(packed: Packed) -> LoadedFlow:
     """Return the flow. Raises any error of importing its modules."""
-    modules, files, places, code = unpack(packed)
+    _, _, modules, code = unpack(packed)
     for module in modules:
         import_module(module)
-    for file in files:
-        _load_file(*file)
-    # It comes from the program with the coordinator, which may run anything here.
-    pickle.loads(places)  # noqa: S301  # makes the modules of flow files importable
-    messages, loaded = pickle.loads(code)  # noqa: S301
-    for name, cls in messages:
-        register_message(cls, name=name)
-    assert isinstance(loaded, Flow)
+    classes, made = pickle.loads(code)  # noqa: S301  # as in `sources_in`
+    loaded = LoadedFlow(made, classes)
+    loaded.register_classes()
     return loaded
 
 
-def _load_file(name: str, path: str, source: str) -> None:
-    """Make the module of a flow file that this machine does not have."""
-    if name in sys.modules or Path(path).exists():
-        return
-    module = ModuleType(name)
-    module.__file__ = path
-    module.__package__ = name.rpartition(".")[0]
-    sys.modules[name] = module
-    try:
-        exec(compile(source, path, "exec"), vars(module))  # noqa: S102  # as in `load_flow`
-    except BaseException:
-        del sys.modules[name]
-        raise
-    PLACES[name] = Place(path, is_flow_file=True)
+def _this_process() -> str:
+    return f"{_PROGRAM}-{os.getpid()}"
+
+
+def _script_classes() -> list[tuple[str, type]]:
+    found = ((name, REGISTRY.find(name)) for name in REGISTRY.names())
+    return [
+        (name, each)
+        for name, each in found
+        if each is not None and each.__module__ == "__main__" and "<" not in each.__qualname__
+    ]
+
+
+@lru_cache(maxsize=16)
+def _compressed(sources: tuple[Source, ...]) -> bytes:
+    return zlib.compress(pickle.dumps(sources))
+
+
+def _pickled(value: Any) -> tuple[bytes, set[str]]:
+    """Return a pickle, and the names of the modules that it may need."""
+    file = io.BytesIO()
+    pickler = _pickler()(file, protocol=pickle.HIGHEST_PROTOCOL)
+    pickler.imports = set()
+    pickler.dump(value)
+    code = file.getvalue()
+    strings = {each for _, each, _ in pickletools.genops(code) if isinstance(each, str)}
+    return code, (strings & sys.modules.keys()) | pickler.imports
+
+
+@cache
+def _pickler() -> Any:
+    class FlowPickler(code_pickler()):  # type: ignore[misc]  # cloudpickle has no types
+        imports: set[str]  # of the functions that are pickled by value
+
+        def reducer_override(self, value: Any) -> Any:
+            if isinstance(value, CodeType):
+                self.imports.update(_imports_of(value))
+            elif isinstance(value, str) and type(value).__module__ == module_places.__name__:
+                return str, (str(value),)  # the module has this name there, but may have moved
+            return super().reducer_override(value)
+
+    return FlowPickler
+
+
+@lru_cache(maxsize=1_024)
+def _imports_of(code: CodeType) -> tuple[str, ...]:
+    found, module = [], ""
+    for instruction in dis.get_instructions(code):
+        if instruction.opname == "IMPORT_NAME":
+            module = instruction.argval
+            found.append(module)
+        elif instruction.opname == "IMPORT_FROM":
+            found.append(f"{module}.{instruction.argval}")
+    return tuple(found)

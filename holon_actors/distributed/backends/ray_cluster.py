@@ -1,22 +1,54 @@
 """A Ray cluster. Nothing of Ray is imported before `connect`.
 
-A Ray task has a process to itself, and Ray chooses where. So each processor of the cluster counts
-as a worker, and one that dies takes only its own batch along. Ray is told not to run it again: the
-coordinator decides about that.
+A batch is a task with one CPU, and Ray chooses where it runs. Ray is told not to run it again: the
+coordinator decides about that. Each CPU of a node counts as a worker, named NODE/NUMBER.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from typing import Any, TypeVar
+from uuid import uuid4
 
-from holon_actors.distributed.backends.batch_task import Answers, run_batch
-from holon_actors.distributed.backends.cluster import WorkerDied
-from holon_actors.distributed.messages import RunBatch
+from holon_actors.distributed.backends.cluster import (
+    Capacity,
+    Labels,
+    NotStarted,
+    Outcome,
+    Status,
+    Task,
+    WorkerDied,
+)
+from holon_actors.distributed.backends.replies import in_thread, reply_of
 from holon_actors.distributed.packed import Packed
 
 __all__ = ["RayCluster"]
+
+T = TypeVar("T")
+
+_NO_LABELS = ("CPU", "memory", "object_store_memory")
+_ORPHAN_POLLS = 10  # that find no node with the labels of a task, before it counts as lost
+_KEYED_THREADS = 4  # of an actor: a batch, cancelled ones that are ending, and `cancel`
+
+
+@dataclass(slots=True)
+class _Submitted:
+    task: Task
+    report: Callable[[Status], None]
+    orphan_polls: int = 0
+    is_lost: asyncio.Future[None] = field(default_factory=asyncio.Future)
+
+
+@dataclass(frozen=True, slots=True)
+class _Call:
+    result: Future[Outcome]
+    cancel: Callable[[], object]
 
 
 class RayCluster:
@@ -25,74 +57,233 @@ class RayCluster:
     def __init__(self, url: str, place: str) -> None:
         self.url = url
         self._place = place
-        self._began = False  # the connection; else the program has one, and keeps it
-        self._task: Any = None
-        self._slots_seen = 0
+        self._prefix = f"{uuid4().hex}/"  # of the keys of tasks
+        self._numbers = count()
+        self._ray: _Ray | None = None
+        self._submitted: dict[str, _Submitted] = {}  # by key
 
     async def connect(self) -> None:
         """Connect. Raises `ConnectionError`."""
-        await asyncio.to_thread(self._connect)
+        self._ray = await asyncio.wrap_future(in_thread(partial(_Ray, self, self._place)))
 
-    def _connect(self) -> None:
-        import ray  # noqa: PLC0415  # slow to import
+    @property
+    def _connected(self) -> _Ray:
+        if self._ray is None:
+            raise ConnectionError("the connection to Ray was closed")
+        return self._ray
 
-        if not ray.is_initialized():
-            ray.init(address=self._place if self._place == "auto" else self.url)
-            self._began = True
-        self._task = ray.remote(run_batch)
+    async def poll(self) -> Mapping[str, Capacity]:
+        """Return a worker for each CPU."""
+        prefix = self._prefix if self._submitted else None
+        workers, statuses = await _called(partial(self._connected.poll, prefix))
+        for key, status in statuses.items():
+            if key in self._submitted:
+                self._submitted[key].report(status)
+            else:  # its process has died
+                in_thread(partial(self._connected.drop_status, key))
+        for each in self._submitted.values():
+            has_node = any(worker.has(each.task.labels) for worker in workers.values())
+            each.orphan_polls = 0 if has_node else each.orphan_polls + 1
+            if each.orphan_polls >= _ORPHAN_POLLS and not each.is_lost.done():
+                each.is_lost.set_result(None)
+        return workers
 
-    async def workers(self) -> Mapping[str, int]:
-        """Return a worker for each processor. Those of nodes that have left are about to end."""
-        import ray  # noqa: PLC0415  # see `_connect`
-
-        resources = await asyncio.to_thread(ray.cluster_resources)
-        slots = int(resources.get("CPU", 0))
-        self._slots_seen = max(self._slots_seen, slots)
-        return {f"ray-{number}": int(number < slots) for number in range(self._slots_seen)}
+    async def request(self, slots: Mapping[Labels, int]) -> None:
+        """Keep an empty task pending for each slot."""
+        if slots or self._connected.placeholders:
+            await _called(partial(self._connected.request, slots))
 
     async def put(self, value: Packed) -> Any:
-        """Put a value in the object store."""
-        import ray  # noqa: PLC0415  # see `_connect`
-
-        return await asyncio.to_thread(ray.put, value)
-
-    async def run(self, worker: str, batch: RunBatch, values: Sequence[Any]) -> Answers:
-        """Run a batch somewhere."""
-        import ray  # noqa: PLC0415  # see `_connect`
-        from ray import exceptions  # noqa: PLC0415
-
-        task = self._task.options(name=batch.flow, num_cpus=1, max_retries=0)
-        reference = task.remote(batch, *values)
-        result: asyncio.Future[Answers] = asyncio.wrap_future(reference.future())
-        result.add_done_callback(_note_error)
+        """Put a value in the object store. If that fails, it is sent with each task."""
         try:
-            # Ray Client sets the result of a future also if that was cancelled, and fails.
-            answers = await asyncio.shield(result)
-        except asyncio.CancelledError:
-            ray.cancel(reference)
-            raise
+            return await asyncio.wrap_future(in_thread(partial(self._connected.put, value)))
+        except Exception:  # noqa: BLE001  # a lasting cause shows in the task
+            return value
+
+    async def run(self, task: Task, report: Callable[[Status], None]) -> Outcome:
+        """Run a batch where Ray chooses, or at `task.worker`."""
+        from ray import exceptions  # noqa: PLC0415  # slow to import
+
+        key = f"{self._prefix}{next(self._numbers)}"
+        submitted = self._submitted[key] = _Submitted(task, report)
+        try:
+            return await self._outcome(key, submitted)
         except exceptions.RayTaskError as error:
+            if isinstance(error.cause, exceptions.ObjectLostError):
+                raise NotStarted("its input was lost with a node") from error
             raise error.cause from None
         except (
-            exceptions.WorkerCrashedError,
+            ConnectionError,
             exceptions.LocalRayletDiedError,
             exceptions.NodeDiedError,
             exceptions.ObjectLostError,
             exceptions.OutOfMemoryError,
+            exceptions.RayActorError,
+            exceptions.WorkerCrashedError,
         ) as error:
-            raise WorkerDied from error
-        return answers
+            if task.worker is not None and self._ray is not None:
+                self._ray.actors.pop(task.worker, None)
+            raise WorkerDied(f"{type(error).__name__}: {error}") from error
+        finally:
+            del self._submitted[key]
+
+    async def _outcome(self, key: str, submitted: _Submitted) -> Outcome:
+        submission = self._connected.submit(key, submitted.task)
+        try:
+            call = submission.result() if submission.done() else await _shielded(submission)
+            result = _shielded(call.result)
+            both: list[asyncio.Future[Any]] = [result, submitted.is_lost]
+            await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+            if not result.done():
+                raise WorkerDied("the last node with its resources has left")
+            return result.result()
+        finally:
+            submission.add_done_callback(_cancel_unfinished)
 
     async def close(self) -> None:
-        """Disconnect, if this has connected."""
-        import ray  # noqa: PLC0415  # see `_connect`
+        """Disconnect, unless the program or another coordinator uses the connection."""
+        connected, self._ray = self._ray, None
+        if connected is not None:
+            with suppress(TimeoutError):  # the head is unreachable
+                await _called(connected.close)
 
-        if self._began:
-            self._began = False
-            await asyncio.to_thread(ray.shutdown)
+
+class _Ray:
+    """The calls of Ray. They block, except for `submit`."""
+
+    def __init__(self, user: object, place: str) -> None:
+        import ray  # noqa: PLC0415  # slow to import
+
+        from holon_actors.distributed.backends import ray_connection, ray_task  # noqa: PLC0415
+
+        ray_connection.acquire(user, place)
+        self._ray: Any = ray
+        self._release = partial(ray_connection.release, user)
+        self._check = ray_connection.check_connected
+        self._is_client = ray_connection.is_client()
+        self._read_statuses = ray_task.read_statuses
+        self._drop_status = ray_task.drop_status
+        self._in_flight = ray_task.IN_FLIGHT
+        self._task = ray.remote(ray_task.run_task)
+        self._placeholder = ray.remote(ray_task.placeholder)
+        self._keyed = ray.remote(ray_task.KeyedWorker)
+        self.actors: dict[str, Any] = {}  # by worker; Ray stops one that nothing refers to
+        self.placeholders: dict[Labels, list[Any]] = {}
+
+    def poll(self, prefix: str | None) -> tuple[dict[str, Capacity], dict[str, Status]]:
+        self._check()
+        workers = dict(each for node in self._ray.nodes() if node["Alive"] for each in _cpus(node))
+        return workers, {} if prefix is None else self._read_statuses(prefix)
+
+    def drop_status(self, key: str) -> None:
+        self._check()
+        self._drop_status(key)
+
+    def request(self, slots: Mapping[Labels, int]) -> None:
+        self._check()
+        for labels in self.placeholders.keys() | slots.keys():
+            pending = self.placeholders.pop(labels, [])
+            if pending:
+                _, pending = self._ray.wait(pending, num_returns=len(pending), timeout=0)
+            while len(pending) > slots.get(labels, 0):
+                self._ray.cancel(pending.pop())
+            options = self._placeholder.options(name="holon-backlog", **_options(labels))
+            pending += [options.remote() for _ in range(slots.get(labels, 0) - len(pending))]
+            if pending:
+                self.placeholders[labels] = pending
+
+    def put(self, value: Packed) -> Any:
+        self._check()
+        return self._ray.put(value)
+
+    def submit(self, key: str, task: Task) -> Future[_Call]:
+        if self._is_client:  # it waits for the server
+            return in_thread(partial(self._submit, key, task))
+        submission: Future[_Call] = Future()
+        submission.set_result(self._submit(key, task))
+        return submission
+
+    def _submit(self, key: str, task: Task) -> _Call:
+        from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy  # noqa: PLC0415
+
+        self._check()
+        options = _options(task.labels)
+        if task.worker is not None:
+            node = task.worker.partition("/")[0]
+            options["scheduling_strategy"] = NodeAffinitySchedulingStrategy(node, soft=True)
+        arguments = key, task.batch, *task.values
+        if task.worker is None or task.labels:  # an idle actor would keep the labels' resources
+            reference = self._task.options(name=task.batch.flow, **options).remote(*arguments)
+            cancel = partial(self._if_connected, self._ray.cancel, reference)
+        else:
+            actor = self._actor_of(task.worker, options["scheduling_strategy"])
+            reference = actor.run.remote(*arguments)
+            cancel = partial(self._if_connected, actor.cancel.remote, key)
+        self._in_flight[key] = reference
+        result = reference.future()
+        result.add_done_callback(lambda _: self._in_flight.pop(key))
+        return _Call(result, cancel)
+
+    def _actor_of(self, worker: str, strategy: object) -> Any:
+        if worker not in self.actors:
+            self.actors[worker] = self._keyed.options(
+                num_cpus=0, max_concurrency=_KEYED_THREADS, scheduling_strategy=strategy
+            ).remote()
+        return self.actors[worker]
+
+    def _if_connected(self, call: Callable[[Any], object], argument: Any) -> None:
+        self._check()
+        call(argument)
+
+    def close(self) -> None:
+        try:
+            with suppress(ConnectionError):
+                self.request({})
+                while self.actors:
+                    self._ray.kill(self.actors.popitem()[1])
+        finally:
+            self._release()
 
 
-def _note_error(result: asyncio.Future[Answers]) -> None:
-    """Take note of an error that nobody awaits any more, so that asyncio does not report it."""
+def _cpus(node: Mapping[str, Any]) -> Iterator[tuple[str, Capacity]]:
+    amounts = {
+        "gpu" if name == "GPU" else name: amount
+        for name, amount in node["Resources"].items()
+        if name not in _NO_LABELS and not name.startswith("node:")
+    }
+    for number in range(int(node["Resources"].get("CPU", 0))):
+        resources = {label: 1 for label, amount in amounts.items() if amount >= number + 1}
+        yield f"{node['NodeID']}/{number}", Capacity(1, resources)
+
+
+def _options(labels: Labels) -> dict[str, Any]:
+    return {
+        "num_cpus": 1,
+        "num_gpus": int("gpu" in labels),
+        "resources": dict.fromkeys(labels - {"gpu"}, 1),
+        "max_retries": 0,
+    }
+
+
+async def _called(call: Callable[[], T]) -> T:
+    return await reply_of(asyncio.wrap_future(in_thread(call)))
+
+
+def _shielded(future: Future[T]) -> asyncio.Future[T]:
+    """Return a future whose cancellation does not reach Ray's. Ray Client would still set that."""
+    wrapped = asyncio.wrap_future(future)
+    wrapped.add_done_callback(_note_error)
+    shielded = asyncio.shield(wrapped)
+    shielded.add_done_callback(_note_error)
+    return shielded
+
+
+def _note_error(result: asyncio.Future[Any]) -> None:
+    """Retrieve an error that nothing awaits any more, so that asyncio does not report it."""
     if not result.cancelled():
         result.exception()
+
+
+def _cancel_unfinished(submission: Future[_Call]) -> None:
+    if submission.exception() is None and not submission.result().result.done():
+        in_thread(submission.result().cancel)

@@ -1,0 +1,100 @@
+"""The part of the backend that runs in Dask's scheduler.
+
+Dask runs a task again when its worker dies, and has no option against that. So a task has to claim
+its key here before it starts its batch, and only the first claim succeeds. A coordinator claims the
+key itself to make sure that a batch has not started, and never will.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+import dask
+from distributed import SchedulerPlugin
+
+__all__ = ["BACKLOG", "Claims"]
+
+BACKLOG = "holon-backlog"  # the name of placeholder tasks, and of a resource that no worker has
+
+
+@dataclass(slots=True)
+class _Session:
+    """What belongs to the connection of one coordinator."""
+
+    owners: dict[str, str] = field(default_factory=dict)  # by key: a worker, or "" if recalled
+    statuses: dict[str, bytes] = field(default_factory=dict)  # by key: since the last poll
+
+
+class Claims(SchedulerPlugin):  # type: ignore[misc]  # Dask has no types here
+    """Adds the operations `holon_*` to a scheduler. It keeps nothing of a client that has left."""
+
+    name = "holon-claims"
+    idempotent = True
+
+    def __init__(self) -> None:
+        self._scheduler: Any = None
+        self._sessions: dict[str, _Session] = {}
+
+    def start(self, scheduler: Any) -> None:
+        """Add the operations."""
+        self._scheduler = scheduler
+        scheduler.handlers.update(
+            holon_open=self.open, holon_claim=self.claim, holon_post=self.post, holon_poll=self.poll
+        )
+        # An adaptive cluster asks for at most one thread for each task, and for fewer if tasks are
+        # short. So each placeholder stands for exactly one thread.
+        dask.config.set({f"distributed.scheduler.default-task-durations.{BACKLOG}": "1h"})
+
+    def remove_client(self, scheduler: Any, client: str) -> None:
+        """Forget a session. Its tasks can claim nothing from now on."""
+        self._sessions.pop(client, None)
+
+    def open(self, client: str) -> None:
+        """Start the session of a client."""
+        self._sessions.setdefault(client, _Session())
+
+    def claim(self, client: str, key: str, worker: str) -> bool:
+        """Return whether this is the first claim of a task. The client passes no worker."""
+        session = self._sessions.get(client)
+        if session is None or key in session.owners:
+            return False
+        if worker and key not in self._scheduler.tasks:
+            return False  # it was cancelled
+        session.owners[key] = worker
+        return True
+
+    def post(self, client: str, key: str, status: bytes) -> None:
+        """Keep the status of a running task for the next poll."""
+        if client in self._sessions:
+            self._sessions[client].statuses[key] = status
+
+    def poll(self, client: str, keys: list[str]) -> dict[str, Any] | None:
+        """Return the running workers, and the state of the client's tasks in flight. Returns None
+        if its session was lost.
+        """
+        session = self._sessions.get(client)
+        if session is None:
+            return None
+        tasks = self._scheduler.tasks
+        for key in session.owners.keys() - keys:
+            if key not in tasks:
+                del session.owners[key]
+        statuses, session.statuses = session.statuses, {}
+        return {
+            "workers": {each.address: _load_of(each) for each in self._scheduler.running},
+            "tasks": {key: _state_of(tasks[key], session) for key in keys if key in tasks},
+            "statuses": statuses,
+        }
+
+
+def _load_of(worker: Any) -> list[Any]:
+    """Return the fields of a `WorkerLoad`."""
+    used = len(worker.processing) - len(worker.long_running)
+    return [worker.nthreads, dict(worker.resources), used, dict(worker.used_resources)]
+
+
+def _state_of(task: Any, session: _Session) -> list[Any]:
+    """Return the fields of a `TaskState`."""
+    worker = None if task.processing_on is None else task.processing_on.address
+    return [task.state, worker, session.owners.get(task.key)]

@@ -1,0 +1,62 @@
+"""The part of the backend that runs in a thread of a Dask worker."""
+
+from __future__ import annotations
+
+import pickle
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from distributed import get_worker, secede
+from distributed.utils import sync
+
+from holon_actors.distributed.backends.batch_task import run_batch
+from holon_actors.distributed.backends.cluster import Outcome, Status
+from holon_actors.distributed.messages import RunBatch
+from holon_actors.distributed.packed import Packed
+
+__all__ = ["run_claimed"]
+
+
+def run_claimed(
+    client: str, key: str, batch: RunBatch, values: list[Packed | None], *shared: Packed
+) -> Outcome | None:
+    """Run a batch, or return None if its key cannot be claimed. `shared` has the values that are
+    None in `values`.
+    """
+    task = _DaskTask(client, key)
+    if not task.claim():
+        return None
+    rest = iter(shared)
+    outcome = run_batch(batch, *(each or next(rest) for each in values), watch=task.watch)
+    return replace(outcome, worker=task.worker.address)
+
+
+class _DaskTask:
+    def __init__(self, client: str, key: str) -> None:
+        self.worker = get_worker()
+        self._client = client
+        self._key = key
+        self._posted = Status()
+        self._has_seceded = False
+
+    def claim(self) -> bool:
+        try:
+            return bool(self._call("holon_claim", worker=self.worker.address))
+        except OSError:
+            return False
+
+    def watch(self, status: Status) -> bool:
+        if status.is_waiting and not self._has_seceded:
+            self._has_seceded = True
+            secede()
+        if status != self._posted:
+            with suppress(OSError):
+                self._call("holon_post", status=pickle.dumps(status))
+                self._posted = status
+        task = self.worker.state.tasks.get(self._key)
+        return task is not None and task.state != "cancelled"
+
+    def _call(self, operation: str, **arguments: Any) -> Any:
+        call = getattr(self.worker.scheduler, operation)
+        return sync(self.worker.loop, call, client=self._client, key=self._key, **arguments)

@@ -1,0 +1,92 @@
+"""The part of the backend that runs in Ray's worker processes."""
+
+from __future__ import annotations
+
+import os
+import pickle
+from dataclasses import replace
+from typing import Any
+
+import ray
+from ray.experimental import internal_kv
+
+from holon_actors.distributed.backends.batch_task import run_batch
+from holon_actors.distributed.backends.cluster import Outcome, Status
+from holon_actors.distributed.messages import RunBatch
+from holon_actors.distributed.packed import Packed
+
+__all__ = ["KeyedWorker", "IN_FLIGHT", "drop_status", "placeholder", "read_statuses", "run_task"]
+
+# Ray Client cannot stream from a task, so a status goes through the head's key-value store.
+_NAMESPACE = b"holon"
+_BLOCK_S = 1.0
+
+# The references to the results of the batches that this process has submitted, by key.
+IN_FLIGHT: dict[str, Any] = {}
+
+
+def run_task(key: str, batch: RunBatch, *values: Packed) -> Outcome:
+    """Run a batch. Ray interrupts this to cancel it."""
+    return _RayTask(key).run(batch, *values)
+
+
+def placeholder() -> None:
+    """Do nothing. While this waits for resources, Ray's autoscaler sees the demand."""
+
+
+class KeyedWorker:
+    """An actor for the batches with a `hash_key`, as only an actor keeps its process."""
+
+    def __init__(self) -> None:
+        self._cancelled: set[str] = set()
+
+    def run(self, key: str, batch: RunBatch, *values: Packed) -> Outcome:
+        """Run a batch."""
+        try:
+            if key in self._cancelled:
+                return Outcome([])
+            return _RayTask(key, self._cancelled).run(batch, *values)
+        finally:
+            self._cancelled.discard(key)
+
+    def cancel(self, key: str) -> None:
+        """Cancel a batch. Ray cannot interrupt the threads of an actor."""
+        self._cancelled.add(key)
+
+
+class _RayTask:
+    def __init__(self, key: str, cancelled: set[str] | None = None) -> None:
+        self._key = key
+        self._cancelled = set() if cancelled is None else cancelled
+        self._posted = Status()
+
+    def run(self, batch: RunBatch, *values: Packed) -> Outcome:
+        try:
+            outcome = run_batch(batch, *values, watch=self._watch)
+        finally:
+            if self._posted != Status():
+                drop_status(self._key)
+        return replace(outcome, worker=f"{ray.util.get_node_ip_address()}-{os.getpid()}")
+
+    def _watch(self, status: Status) -> bool:
+        if status != self._posted:
+            self._posted = status
+            internal_kv._internal_kv_put(self._key, pickle.dumps(status), namespace=_NAMESPACE)
+        if status.is_waiting and (nested := list(IN_FLIGHT.values())):
+            ray.wait(nested, timeout=_BLOCK_S)  # meanwhile Ray lets other tasks use this CPU
+        return self._key not in self._cancelled
+
+
+def read_statuses(prefix: str) -> dict[str, Status]:
+    """Return the statuses that running tasks have posted, by their keys."""
+    found = {}
+    for key in internal_kv._internal_kv_list(prefix, namespace=_NAMESPACE):
+        status = internal_kv._internal_kv_get(key, namespace=_NAMESPACE)
+        if status:
+            found[key.decode()] = pickle.loads(status)  # noqa: S301  # as all of Ray
+    return found
+
+
+def drop_status(key: str) -> None:
+    """Remove the status of a task."""
+    internal_kv._internal_kv_del(key, namespace=_NAMESPACE)
