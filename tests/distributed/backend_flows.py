@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import os
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -72,3 +74,36 @@ def die_for_good(path: str) -> None:
     with Path(path).open("a") as file:
         file.write("called\n")
     os._exit(3)
+
+
+@flow
+def process_id(_: int) -> int:
+    return os.getpid()
+
+
+@flow
+def talk_and_wait(path: str) -> None:
+    print("printed before")  # noqa: T201
+    wait_for(path)
+    logging.getLogger("shop").warning("logged after")
+
+
+@flow(requires=["gpu", "licence"])
+def labelled(_: int) -> dict[str, float]:
+    """Return the resources that the cluster has assigned to this task."""
+    if "ray" in sys.modules:
+        ray = sys.modules["ray"]
+        free, every = ray.available_resources(), ray.cluster_resources()
+        while free.get("GPU"):  # the head learns of it a little later
+            free = ray.available_resources()
+        return {name.lower(): every[name] - free.get(name, 0) for name in ("GPU", "licence")}
+    state = sys.modules["distributed"].get_worker().state
+    return {name: 1 - free for name, free in state.available_resources.items()}
+
+
+@flow
+async def sum_of_squares(url: str, count: int) -> int:
+    from holon_actors.distributed import Coordinator
+
+    async with Coordinator(backend=url) as coordinator:
+        return sum([each async for each in coordinator.map(square, range(count))])

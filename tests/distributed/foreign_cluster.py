@@ -1,4 +1,5 @@
-"""Starts a Dask or Ray cluster on loopback, prints its address, and ends it when stdin closes. For Ray, the address of Ray Client follows.
+"""Starts a Dask or Ray cluster on loopback, prints its address, and ends it when stdin closes. For
+Ray, the address of Ray Client follows.
 
 python -m tests.distributed.foreign_cluster dask
 """
@@ -12,7 +13,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.support.ports import free_port
+from tests.support.ports import free_ports
 
 # Ray listens on all interfaces otherwise.
 LOOPBACK = {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0", "RAY_USAGE_STATS_ENABLED": "0"}
@@ -61,7 +62,7 @@ def _serve_ray() -> None:
         log_to_driver=False,
     )
     address = ray.get_runtime_context().gcs_address
-    port = free_port()
+    (port,) = free_ports(1)
     server = [sys.executable, "-m", "ray.util.client.server", "--mode=legacy"]
     server += [f"--address={address}", "--host=127.0.0.1", f"--port={port}"]
     with subprocess.Popen(server, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as process:

@@ -6,6 +6,9 @@ Dask and Ray are tried if they are installed.
 from __future__ import annotations
 
 import asyncio
+import os
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -15,17 +18,22 @@ import numpy as np
 import pytest
 
 from holon_actors import OutcomeUnknown
-from holon_actors.distributed import Coordinator, JobCancelled
-from tests.distributed.backend_clusters import CLUSTERS, Own
+from holon_actors.distributed import Coordinator, JobCancelled, NoWorkers
+from tests.distributed.backend_clusters import CLUSTERS, Foreign, Own, Pool
 from tests.distributed.backend_flows import (
     die_for_good,
     die_once,
     doubled,
     fail_at,
+    labelled,
     models,
+    process_id,
     square,
+    sum_of_squares,
+    talk_and_wait,
     wait_for,
 )
+from tests.mesh.processes import REPOSITORY
 from tests.support.waiting import until
 
 pytestmark = [
@@ -140,3 +148,81 @@ async def test_a_drain_waits_for_jobs(coordinator: Coordinator, tmp_path: Path) 
         path.touch()
     assert draining.result() == 0
     assert await job == str(path)
+
+
+async def test_the_tasks_of_a_key_run_in_one_process(coordinator: Coordinator) -> None:
+    await asyncio.gather(*(coordinator.execute(square, x) for x in range(4)))
+    jobs = [coordinator.execute(process_id, x, hash_key="ada") for x in range(10)]
+    assert len(set(await asyncio.gather(*jobs))) == 1
+
+
+async def test_the_log_of_a_job_grows_while_its_task_runs(
+    cluster: Any, coordinator: Coordinator, tmp_path: Path
+) -> None:
+    if isinstance(cluster, Pool):
+        pytest.skip("a pool reports no status")
+
+    async def lines() -> list[str]:
+        return [line.text for line in (await coordinator.describe(job.id)).log]
+
+    job = await coordinator.submit(talk_and_wait, str(tmp_path / "go"))
+    while not await lines():
+        await asyncio.sleep(0.05)
+    (tmp_path / "go").touch()
+    await job
+    assert await lines() == ["printed before", "logged after"]
+
+
+@pytest.fixture
+def foreign(cluster: Any) -> Foreign:
+    if not isinstance(cluster, Foreign):
+        pytest.skip("only for Dask and Ray")
+    return cluster
+
+
+@pytest.mark.usefixtures("foreign")
+async def test_labels_are_resources_of_the_cluster(coordinator: Coordinator) -> None:
+    assert await coordinator.execute(labelled, 0) == {"gpu": 1, "licence": 1}
+
+
+async def test_tasks_in_all_slots_can_wait_for_jobs(
+    foreign: Foreign, coordinator: Coordinator
+) -> None:
+    jobs = [coordinator.execute(sum_of_squares, (foreign.url, 4)) for _ in range(2)]
+    assert await asyncio.gather(*jobs) == [14, 14]
+
+
+async def test_a_coordinator_that_stops_leaves_the_others_connected(
+    foreign: Foreign, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second = foreign.coordinator(monkeypatch), foreign.coordinator(monkeypatch)
+    await first.start()
+    async with second:
+        await first.stop()
+        assert await second.execute(square, 3) == 9
+    if foreign.kind == "ray":
+        import ray
+
+        assert not ray.is_initialized()
+        with ray.init(address="auto"):
+            async with foreign.coordinator(monkeypatch):
+                with pytest.raises(NoWorkers, match="already connected"):
+                    await Coordinator(backend="ray://127.0.0.1:1").start()
+            assert ray.is_initialized()
+
+
+async def test_a_script_brings_its_classes_and_modules(foreign: Foreign, tmp_path: Path) -> None:
+    """On Ray it connects through Ray Client."""
+    url = foreign.url if foreign.kind == "dask" else f"ray://{foreign.client_address[0]}"
+    script = tmp_path / "script.py"
+    script.write_text(Path(__file__).with_name("backend_script.py").read_text())
+    (tmp_path / "tax_rates.py").write_text("PERCENT = 20\n")
+    paths = {"PYTHONPATH": f"{REPOSITORY}:{REPOSITORY / 'transports'}"}
+    done = await asyncio.to_thread(
+        subprocess.run,
+        [sys.executable, str(script), url],
+        env=os.environ | foreign.environment | paths,
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stderr

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import importlib
+import pickle
+import sys
+import zlib
 from pathlib import Path
 
+import click
 import pytest
 
 from holon_actors.distributed.backends.flow_code import FlowCode, load_flow
@@ -25,11 +30,18 @@ def test_a_flow_can_be_sent_after_another_flow_file_was_deleted(tmp_path: Path) 
     )
     load_file(f"{other}:same")
     other.unlink()
-    assert load_flow(FlowCode.of(double).packed).meta.name == "double"
+    assert load_flow(FlowCode.of(double).packed).flow.meta.name == "double"
 
 
-def sources_in(code: FlowCode) -> list[str]:
-    return [source for _name, _path, source in unpack(code.packed)[1]]
+def files_in(code: FlowCode, directory: Path) -> dict[str, bytes]:
+    """Return the files below a directory that are sent, by their relative paths."""
+    sources = pickle.loads(zlib.decompress(unpack(code.packed)[1]))
+    paths = {Path(each.root, each.file): each.text for each in sources if each.text is not None}
+    return {
+        str(path.relative_to(directory)): text
+        for path, text in paths.items()
+        if path.is_relative_to(directory)
+    }
 
 
 def test_other_flow_files_are_not_sent_along_and_need_not_be_readable(tmp_path: Path) -> None:
@@ -38,7 +50,7 @@ def test_other_flow_files_are_not_sent_along_and_need_not_be_readable(tmp_path: 
     load_file(str(tmp_path / "unrelated.py"))
     with pytest.raises(FlowLoadError):
         load_file(str(tmp_path / "unreadable.py"))
-    assert sources_in(FlowCode.of(double)) == []
+    assert files_in(FlowCode.of(double), tmp_path) == {}
 
 
 @pytest.mark.parametrize(
@@ -47,4 +59,32 @@ def test_other_flow_files_are_not_sent_along_and_need_not_be_readable(tmp_path: 
 def test_a_flow_file_is_sent_as_python_reads_it(tmp_path: Path, head: str, encoding: str) -> None:
     file = tmp_path / "encoded.py"
     file.write_text(head + SOURCE, encoding)
-    assert sources_in(FlowCode.of(load_file(str(file)))) == [head + SOURCE]
+    assert files_in(FlowCode.of(load_file(str(file))), tmp_path) == {file.name: file.read_bytes()}
+
+
+def test_the_modules_that_a_flow_may_import_are_sent_and_no_others(tmp_path: Path) -> None:
+    files = {
+        "main.py": f"import json, click, rates\n{SOURCE}\ndef later():\n    from kit import saw\n",
+        "rates.py": "from importlib import import_module\nimport_module('plugin')\n",
+        "plugin.py": "",
+        "kit/__init__.py": "",
+        "kit/saw.py": "from .blade import *\n",
+        "kit/blade.py": "",
+    }
+    (tmp_path / "kit").mkdir()
+    for name, text in {**files, "passwords.py": "", "kit/unused.py": ""}.items():
+        (tmp_path / name).write_text(text)
+    code = FlowCode.of(load_file(str(tmp_path / "main.py")))
+    assert files_in(code, tmp_path).keys() == files.keys()
+    assert files_in(code, Path(click.__file__).parent) == {}
+
+
+def test_an_edit_is_sent_once_the_program_has_reloaded_the_module(tmp_path: Path) -> None:
+    file = tmp_path / "edited.py"
+    file.write_text(SOURCE)
+    served = load_file(str(file))
+    before = files_in(FlowCode.of(served), tmp_path)
+    file.write_text(SOURCE.replace("Köln", "Aachen"))
+    assert files_in(FlowCode.of(served), tmp_path) == before
+    module = importlib.reload(sys.modules[served.__module__])
+    assert b"Aachen" in files_in(FlowCode.of(module.city), tmp_path)["edited.py"]
