@@ -79,7 +79,7 @@ async def main(url: str) -> None:
         assert await coordinator.execute(length, bytes(2**21), hash_key="ada") == 2**21
         end = Path(__file__).with_name("end")
         job = await coordinator.submit(hang, str(end))
-        while not (await coordinator.describe(job.id)).log:
+        while not (await coordinator.describe(job.id)).log:  # noqa: ASYNC110  # it has no event
             await asyncio.sleep(0.05)
         await coordinator.cancel(job.id)
         end.touch()

@@ -166,7 +166,7 @@ async def test_the_log_of_a_job_grows_while_its_task_runs(
         return [line.text for line in (await coordinator.describe(job.id)).log]
 
     job = await coordinator.submit(talk_and_wait, str(tmp_path / "go"))
-    while not await lines():
+    while not await lines():  # noqa: ASYNC110  # a log has no event
         await asyncio.sleep(0.05)
     (tmp_path / "go").touch()
     await job

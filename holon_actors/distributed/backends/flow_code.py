@@ -11,7 +11,6 @@ import sys
 import zlib
 from dataclasses import dataclass
 from functools import cache, lru_cache
-from importlib import import_module
 from types import CodeType
 from typing import Any
 
@@ -25,10 +24,10 @@ from holon_actors.flows import Flow, flow
 from holon_actors.interprocess import module_places
 from holon_actors.interprocess.context_parts import code_pickler
 from holon_actors.runtime import UnpicklableFlow
+from holon_actors.serving.hinted_classes import allow_hinted_classes
 
 __all__ = ["FlowCode", "LoadedFlow", "load_flow", "sources_in"]
 
-_VALUES = ("numpy",)  # modules whose values arrive only where they are loaded
 _PROGRAM = os.urandom(8).hex()
 
 
@@ -48,10 +47,10 @@ class FlowCode:
         if isinstance(served, str):
             raise ConfigError(f"{served!r}: a backend has no flows by name; pass the flow itself")
         made = served if isinstance(served, Flow) else flow(served)
-        modules = [name for name in _VALUES if name in sys.modules]
+        allow_hinted_classes(made)
         try:
             code, named = _pickled((_script_classes(), made))
-            return cls(pack([_this_process(), _compressed(sources_of(named)), modules, code]))
+            return cls(pack([_this_process(), _compressed(sources_of(named)), code]))
         except Exception as error:  # code of users may run while it is pickled
             reason = f"{type(error).__name__}: {error}"
             raise UnpicklableFlow(made.meta.name, type(made).__name__, reason) from error
@@ -75,7 +74,7 @@ def sources_in(packed: Packed) -> tuple[Source, ...]:
     """Return the modules that must be importable before `load_flow`. The process that has sent the
     code needs none.
     """
-    sender, sources, _, _ = unpack(packed)
+    sender, sources, _ = unpack(packed)
     if sender == _this_process():
         return ()
     # It comes from the program with the coordinator, which may run anything here.
@@ -85,9 +84,7 @@ def sources_in(packed: Packed) -> tuple[Source, ...]:
 
 def load_flow(packed: Packed) -> LoadedFlow:
     """Return the flow. Raises any error of importing its modules."""
-    _, _, modules, code = unpack(packed)
-    for module in modules:
-        import_module(module)
+    _, _, code = unpack(packed)
     classes, made = pickle.loads(code)  # noqa: S301  # as in `sources_in`
     loaded = LoadedFlow(made, classes)
     loaded.register_classes()
