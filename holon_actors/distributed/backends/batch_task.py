@@ -12,14 +12,14 @@ from __future__ import annotations
 import asyncio
 import atexit
 import math
+import sys
 import time
 from collections import OrderedDict, deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, replace
 from functools import cache
 from threading import Lock, Thread
-from typing import Any, TypeVar
 
 from holon_actors.distributed.backends.cluster import Outcome, Status
 from holon_actors.distributed.backends.flow_code import LoadedFlow, load_flow, sources_in
@@ -36,7 +36,6 @@ from holon_actors.serving.lifecycle import flow_server
 
 __all__ = ["WATCH_S", "Watch", "run_batch", "run_here"]
 
-T = TypeVar("T")
 # Called in the task's thread while a batch runs. Returns False to cancel the batch.
 Watch = Callable[[Status], bool]
 
@@ -44,6 +43,7 @@ WATCH_S = 0.2  # between two calls
 _CONCURRENCY = 10_000  # the cluster limits how many batches come at a time
 _CLOSE_S = 30.0
 _FLOWS_MAX = 64  # that are kept loaded
+_ENGINES_MAX = 4  # programs in different directories each get one
 _LINES_MAX = 500  # in a `Status`
 _REPLACED_S = 30.0  # in which code that was replaced does not replace its successor
 
@@ -90,7 +90,8 @@ class _Host:
         self.spares = SpareProcesses()
         self._loop = asyncio.new_event_loop()
         Thread(target=self._loop.run_forever, name="holon-tasks", daemon=True).start()
-        self._engine = self._wait(_started_engine())
+        self._engines: list[Engine] = []  # new flows get the last one
+        self._engine_path: list[str] = []  # the `sys.path` that its processes have
         atexit.register(self._close)
         self._capture = LogCapture()
         self._capture.install()
@@ -101,13 +102,10 @@ class _Host:
         self._replaced: set[bytes] = set()  # the flows that were unloaded last
         self._replaced_at = -math.inf
 
-    def _wait(self, work: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result(timeout_s)
-
     def _close(self) -> None:
         """Close the resources of the flows, if the cluster lets this process exit in order."""
         self.spares.close()
-        self._wait(self._engine.shutdown(0.0), _CLOSE_S)
+        self._unload()
 
     def run(
         self, batch: RunBatch, code: Packed, watch: Watch, *, is_alone: bool = False
@@ -135,23 +133,35 @@ class _Host:
             is_back = key in self._replaced and time.monotonic() < self._replaced_at + _REPLACED_S
             if not is_alone and (self._running or is_back):
                 return None
+            self._replaced, self._replaced_at = set(self._flows), time.monotonic()
             self._unload()
             self._modules.clear(sources)
             self._modules.add(sources)
         loaded = load_flow(code)
+        engine = self._engine()
         catalog = Catalog({name: loaded.flow})
-        server = flow_server(catalog, self._engine, self._loop, keeps_keys=False, timeout=math.inf)
+        server = flow_server(catalog, engine, self._loop, keeps_keys=False, timeout=math.inf)
         served = self._flows[key] = _Served(loaded, server)
         if len(self._flows) > _FLOWS_MAX:
             self._flows.popitem(last=False)
         return served
 
+    def _engine(self) -> Engine:
+        """Return an engine whose processes find the modules that were sent."""
+        if not self._engines or self._engine_path != sys.path:
+            if len(self._engines) >= _ENGINES_MAX and not self._running:
+                self._unload()
+            starting = asyncio.run_coroutine_threadsafe(_started_engine(), self._loop)
+            self._engines.append(starting.result())
+            self._engine_path = list(sys.path)
+        return self._engines[-1]
+
     def _unload(self) -> None:
         """Drop the flows, with their resources and the processes of their stages."""
-        self._replaced, self._replaced_at = set(self._flows), time.monotonic()
         self._flows.clear()
-        old, self._engine = self._engine, self._wait(_started_engine())
-        wait([asyncio.run_coroutine_threadsafe(old.shutdown(0.0), self._loop)], _CLOSE_S)
+        closing = [engine.shutdown(0.0) for engine in self._engines]
+        self._engines.clear()
+        wait([asyncio.run_coroutine_threadsafe(each, self._loop) for each in closing], _CLOSE_S)
 
 
 async def _started_engine() -> Engine:
