@@ -41,7 +41,7 @@ from holon_actors.mesh.errors import (
 )
 from holon_actors.mesh.messages import Answered, CallFlow, CancelCall
 from holon_actors.mesh.node_link import Check
-from holon_actors.mesh.service_table import KnownNode, Service, ServiceTable
+from holon_actors.mesh.service_table import BUSY, KnownNode, Service, ServiceTable
 from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.serving import Code, OutcomeUnknown
@@ -129,7 +129,7 @@ class Caller:
         self, begin: Callable[[float | None], Calling], timeout: float | None
     ) -> Calling:
         """Return `begin(timeout)`. If no node can take the call, wait for one that is about to
-        start.
+        start, or is busy.
         """
         try:
             return begin(timeout)
@@ -143,6 +143,8 @@ class Caller:
             try:
                 return begin(began + left_s - now)
             except NoHealthyEndpoint:
+                if BUSY in self.table.out_of_reach.values():
+                    until = min(now + PATIENCE_S, began + _PATIENT_SHARE * left_s)
                 if now >= until:
                     raise
 
@@ -385,6 +387,7 @@ class Caller:
 
 
 _SAME_S = 0.001
+_PATIENT_SHARE = 0.9  # of a call's time
 _NO_RESPONSE = "timed out without a response; the flow may have run"
 # Errors that by themselves mean that the flow has not run.
 _BEFORE_A_RUN = (MeshError, FlowInputError, CodecError, SystemNotRunning)
@@ -414,7 +417,7 @@ def _patience_s(left_s: float) -> float:
     """Return how long a call waits for a node. It ends before its deadline, as callers above have
     the same one, and should learn the reason.
     """
-    return min(PATIENCE_S, 0.9 * left_s)
+    return min(PATIENCE_S, _PATIENT_SHARE * left_s)
 
 
 def _left_s(calling: Calling, now: float) -> float:

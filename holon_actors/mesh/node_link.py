@@ -8,7 +8,15 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.actors import Actor, ActorError, ActorRef, PipeFailed, Terminated, Timer
+from holon_actors.actors import (
+    Actor,
+    ActorError,
+    ActorRef,
+    NodeUnreachable,
+    PipeFailed,
+    Terminated,
+    Timer,
+)
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.remote.endpoints import endpoint_text
@@ -19,7 +27,7 @@ from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
 from holon_actors.mesh.discovery.removals import WINDOW_S, RemovalLimit
 from holon_actors.mesh.messages import CheckHealth, Offers, Subscribe
 from holon_actors.mesh.node_actor import ACTOR_NAME
-from holon_actors.mesh.service_table import KnownNode, ServiceTable
+from holon_actors.mesh.service_table import BUSY, KnownNode, ServiceTable
 from holon_actors.serving import Code
 from holon_actors.util.backoff import jittered_backoff_s
 
@@ -199,18 +207,11 @@ class NodeLink(Actor):
             case NodeAddress():
                 self._change(message)
             case Terminated(ref=ref, reason=reason) if ref == self.node.ref:
-                self._absent = reason == NOT_FOUND
-                if self._subscribing is not None:
-                    self._subscribing.cancel()
-                self._table.lost(self.node, self._now)
-                if not self.node.instance:
-                    self._table.out_of_reach[self.node.url] = "no node runs there"
-                self._retry()
+                self._on_lost(reason)
             case _Present():
                 tell_always(self.node.ref, Subscribe(), self.ref)
             case PipeFailed(error=error):
-                self._table.out_of_reach[self.node.url] = str(error)
-                self._retry()
+                self._on_no_link(error)
             case _Connect():
                 self._connect()
             case Check():
@@ -231,6 +232,26 @@ class NodeLink(Actor):
 
     def _connect(self) -> None:
         self.pipe_to_self(self.system.connect(self.node.url, CONNECT_S))
+
+    def _on_lost(self, reason: str) -> None:
+        self._absent = reason == NOT_FOUND
+        if self._absent:
+            self.system._remote.address_checks.doubt(endpoint_text(self.node.url))
+        if self._subscribing is not None:
+            self._subscribing.cancel()
+        self._table.lost(self.node, self._now)
+        if not self.node.instance:
+            self._table.out_of_reach[self.node.url] = "no node runs there"
+        self._retry()
+
+    def _on_no_link(self, error: BaseException) -> None:
+        url = self.node.url
+        if isinstance(error, NodeUnreachable) and self.system._remote.is_busy(endpoint_text(url)):
+            self._table.out_of_reach[url] = BUSY
+            self._failures = 0
+        else:
+            self._table.out_of_reach[url] = str(error)
+        self._retry()
 
     def _subscribe(self, peer: Peer) -> None:
         endpoint = endpoint_text(self.node.url)

@@ -20,8 +20,9 @@ from holon_actors.runtime import RetryBudget
 from holon_actors.runtime.recovery import RetryLedger
 from holon_actors.serving import Code, FlowStatistics
 
-__all__ = ["KnownNode", "Service", "ServiceTable"]
+__all__ = ["BUSY", "KnownNode", "Service", "ServiceTable"]
 
+BUSY = "the node is busy, and has not responded yet"  # in `ServiceTable.out_of_reach`
 _UNKNOWN_S = 0.1
 
 

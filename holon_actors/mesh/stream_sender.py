@@ -53,8 +53,9 @@ class StreamSender:
             # A copy, as a generator may fill the same array again.
             size = tell_copy(self._reader, Item(value, self.count), self._sender)
         except CodecError as error:
-            text = f"flow {self._flow!r}: item {self.count} cannot be serialized: {error}"
-            raise CodecError(text) from error
+            system = self._sender.system
+            where = f"service {self._flow!r}, at {system.endpoint or system.name}"
+            raise CodecError(f"{where}: item {self.count} cannot be serialized: {error}") from error
         self.count += 1
         self._unread.append(size)
         self._unread_bytes += size

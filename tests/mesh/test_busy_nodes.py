@@ -8,7 +8,14 @@ from typing import Any
 import pytest
 
 from holon_actors import flow
-from holon_actors.mesh import CallTimeout, MeshNode, NodeAddress, Router, StaticDiscovery
+from holon_actors.mesh import (
+    CallTimeout,
+    MeshNode,
+    NodeAddress,
+    NoHealthyEndpoint,
+    Router,
+    StaticDiscovery,
+)
 from holon_actors.testing import Simulation
 
 
@@ -60,5 +67,17 @@ def test_the_only_node_keeps_its_calls_and_its_circuit_closed_while_it_is_busy()
                 assert [view.breaker for view in service.balancer.endpoints()] == ["closed"]
             assert await router.call("who", 0) == "a"
             assert await running == "a"
+
+    Simulation(1).run(scenario)
+
+
+def test_a_call_waits_for_a_node_that_was_busy_when_the_router_started() -> None:
+    async def scenario(sim: Simulation) -> None:
+        await _serve(sim, "a")
+        sim.busy("a", 20.0)
+        async with Router(discovery=StaticDiscovery(["sim://a"]), system=sim.node("c")) as router:
+            with pytest.raises(NoHealthyEndpoint, match="the node is busy"):
+                await router.call("who", 0, timeout=2)
+            assert await router.call("who", 0) == "a"
 
     Simulation(1).run(scenario)

@@ -176,7 +176,7 @@ async def test_what_cannot_travel_is_named_with_service_and_node(node: MeshNode)
         with pytest.raises(CodecError, match=where.format("echo", "input")):
             await router.call("echo", object())
         with pytest.raises(CodecError, match=where.format("echo", "input")):
-            await router.call("echo", "x" * 20_000_000)  # over the limit
+            await router.call("echo", [bytes(2**20)] * 3_000)  # over the limit
         with pytest.raises(CodecError, match=where.format("odd", "result")):
             await router.call("odd")
         with pytest.raises(CodecError, match=r"builtins\.object cannot be serialized"):
