@@ -1,6 +1,15 @@
 """The part of the table that is about coordinators and workers."""
 
-from benchmarks.units import GIGABYTES_PER_S, KIB, MICROSECONDS, THOUSANDS_PER_S
+from benchmarks.units import (
+    GIGABYTES_PER_S,
+    ITEMS,
+    KIB,
+    MICROSECONDS,
+    MILLISECONDS,
+    OF_IDEAL,
+    THOUSANDS_PER_S,
+    Unit,
+)
 from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 FEW_TASKS = "holon, 1,000 tasks"
@@ -36,6 +45,31 @@ def _tasks(
     )
 
 
+def _cpu(name: str, title: str, factor: float, size: int) -> Work:
+    """The CPU time of all processes for one task on two workers."""
+    peers = {
+        RAY: "ray_actors",
+        DASK: "dask_tasks",
+        "Celery": "celery_tasks",
+        "Dramatiq": "dramatiq_tasks",
+    }
+    workers = {OURS: "holon_cluster", **peers}
+    return Work(
+        name=name,
+        title=title,
+        unit=MICROSECONDS,
+        entrants=tuple(_entrant(system, worker, size) for system, worker in workers.items()),
+        targets=(Relative(factor=factor, peers=tuple(peers)),),
+    )
+
+
+def _alone(name: str, title: str, unit: Unit, size: int, bound: float) -> Work:
+    entrants = (_entrant(OURS, "cluster_load", size),)
+    return Work(
+        name=name, title=title, unit=unit, entrants=entrants, targets=(Absolute(bound=bound),)
+    )
+
+
 CLUSTER_WORKS = (
     _tasks(
         "cluster-tasks",
@@ -50,7 +84,7 @@ CLUSTER_WORKS = (
         "cluster-jobs",
         "cluster: no-op items, one job each",
         2.5,
-        holon=1_000,
+        holon=3_000,
         ray=1_000,
         dask=1_000,
         pool=10_000,
@@ -64,6 +98,13 @@ CLUSTER_WORKS = (
         dask=1_000,
         pool=2_000,
     ),
+    _cpu("cpu-jobs", "cluster: CPU time per job", 2.5, 2_000),
+    _cpu("cpu-jobs-raft", "cluster: the same, three coordinators", 1.2, 2_000),
+    _cpu("cpu-1ms", "cluster: CPU time per task of 1 ms", 2, 1_000),
+    _alone("cluster-batch-size", "cluster: batches beside CPU-bound flows", ITEMS, 100_000, 500),
+    _alone("cluster-slow-items", "cluster: slow items in an ordered map", OF_IDEAL, 100, 0.98),
+    _alone("cluster-slow-last", "cluster: slow items after quick ones", OF_IDEAL, 500, 0.8),
+    _alone("cluster-gc", "cluster: longest garbage collection", MILLISECONDS, 30_000, 0.116),
     Work(
         name="cluster-array",
         title="cluster: a large array through a flow",

@@ -27,6 +27,8 @@ PACKAGES = {
     "holon_raft_restart": "holon_actors",
     "pysyncobj_raft": "pysyncobj",
     "dask_tasks": "distributed",
+    "celery_tasks": "celery",
+    "dramatiq_tasks": "dramatiq",
     "search_model": "onnxruntime",
 }
 PACKAGES_OF_OPTIONS = {

@@ -1,5 +1,6 @@
 """A server in other processes: its port, and the CPU time of all its processes."""
 
+import socket
 import subprocess
 import sys
 import time
@@ -28,7 +29,7 @@ class Server:
 
     def cpu_s(self) -> float:
         """The CPU time so far of the process and of all processes below it."""
-        return sum(_cpu_s(member) for member in _members(self.process))
+        return tree_cpu_s(self.process)
 
 
 @contextmanager
@@ -38,14 +39,37 @@ def started(command: Sequence[str]) -> Iterator[Server]:
     Raises:
         ServerFailed: it ended, or did not listen in time.
     """
+    with running(command) as child:
+        process = psutil.Process(child.pid)
+        yield Server(process, _wait_for_port(child, process))
+
+
+@contextmanager
+def running(command: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
+    """Run a command, and kill all its processes afterwards."""
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.DEVNULL) as child:
         process = psutil.Process(child.pid)
         try:
-            yield Server(process, _wait_for_port(child, process))
+            yield child
         finally:
             for member in _members(process):
                 with suppress(psutil.NoSuchProcess):
                     member.kill()
+
+
+def free_port() -> int:
+    """A loopback port, for a server whose address others must know before it starts."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return int(probe.getsockname()[1])
+
+
+def tree_cpu_s(process: psutil.Process) -> float:
+    """The CPU time so far of a process and of all processes below it."""
+    total = 0.0
+    for member in _members(process):
+        with suppress(OSError, psutil.NoSuchProcess):  # it has just ended
+            total += _cpu_s(member)
+    return total
 
 
 def _wait_for_port(child: subprocess.Popen[bytes], process: psutil.Process) -> int:

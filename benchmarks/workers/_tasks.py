@@ -3,16 +3,22 @@
 This module imports none of them, so that every system's workers can import it by name.
 """
 
+import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from time import perf_counter, thread_time
+from time import perf_counter, sleep, thread_time
+
+import psutil
 
 from benchmarks.workers._serve import warm_up_size
+from benchmarks.workers._server_process import tree_cpu_s
 
 WORKERS = 2  # processes, each of which runs one task at a time
 CHUNK = 1_000  # items per task, for systems that leave batching to the user
 JOBS_IN_FLIGHT = 1_000
 EXECUTIONS_IN_FLIGHT = 10_000  # what an engine queues by default
 BUSY_S = 0.001
+REST_S = 2.0
 
 
 def same(value: int) -> int:
@@ -38,21 +44,56 @@ def passes(count: int) -> tuple[range, range]:
     return range(count, count + warm_up_size(count)), range(count)
 
 
+class Meter:
+    """The wall time since it was made, and the CPU time of this process and all below it."""
+
+    def __init__(self) -> None:
+        self._cpu_s = tree_cpu_s(psutil.Process())
+        self._began = perf_counter()
+
+    def read(self) -> tuple[float, float]:
+        """Return both, in seconds."""
+        wall_s = perf_counter() - self._began
+        return wall_s, tree_cpu_s(psutil.Process()) - self._cpu_s
+
+
+def measures_cpu() -> bool:
+    """Whether the benchmark on the command line is about CPU time."""
+    return sys.argv[1].startswith("cpu-")
+
+
+def _net_cpu_s(work: tuple[float, float], rest: tuple[float, float]) -> float:
+    """The CPU time of some work, less what the system uses at rest in that time."""
+    return work[1] - work[0] * rest[1] / rest[0]
+
+
 def rate(run: Callable[[range], Sequence[int]], count: int) -> float:
-    """Items per second of `run`, which must return every input, in order."""
+    """Items per second of `run`, which must return every input, in order. For the benchmarks of CPU
+    time it is the seconds per item.
+    """
     for items in passes(count):
-        started = perf_counter()
+        meter = Meter()
         results = run(items)
-        elapsed = perf_counter() - started
+        work = meter.read()
         assert list(results) == list(items)
-    return count / elapsed
+    if not measures_cpu():
+        return count / work[0]
+    sleep(REST_S / 2)  # for what the system cleans up
+    meter = Meter()
+    sleep(REST_S)
+    return _net_cpu_s(work, meter.read()) / count
 
 
 async def async_rate(run: Callable[[range], Awaitable[Sequence[int]]], count: int) -> float:
     """`rate` for a coroutine function."""
     for items in passes(count):
-        started = perf_counter()
+        meter = Meter()
         results = await run(items)
-        elapsed = perf_counter() - started
+        work = meter.read()
         assert list(results) == list(items)
-    return count / elapsed
+    if not measures_cpu():
+        return count / work[0]
+    await asyncio.sleep(REST_S / 2)
+    meter = Meter()
+    await asyncio.sleep(REST_S)
+    return _net_cpu_s(work, meter.read()) / count

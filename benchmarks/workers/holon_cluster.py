@@ -1,10 +1,11 @@
 """A coordinator with two workers in processes of their own.
 
 Each worker has one slot, as with `holon cluster up`. The task benchmarks use a client in this
-process and a coordinator in another one:
+process, `holon coordinator` and `holon worker`:
 cluster-tasks: no-op items through `map`, which batches them.
 cluster-jobs: one `submit` for each no-op item.
 cluster-1ms: items of a millisecond through `map`.
+cpu-jobs, cpu-1ms: the CPU time of the last two. cpu-jobs-raft: with three coordinators.
 
 cluster-array: N arrays of 1 MiB as one, through a flow that reads one element of each slice. Here
 the coordinator is in this process, so the data crosses one link, as it does for pyzmq.
@@ -13,24 +14,26 @@ the coordinator is in this process, so the data crosses one link, as it does for
 import asyncio
 import subprocess
 import sys
+import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 from time import perf_counter
 
 import numpy as np
 
-from benchmarks.workers import _tasks
+from benchmarks.workers import _cluster_flows
+from benchmarks.workers._cluster_flows import busy, same
 from benchmarks.workers._serve import on_loop, serve
+from benchmarks.workers._server_process import free_port, running
 from benchmarks.workers._tasks import JOBS_IN_FLIGHT, WORKERS, async_rate, slices
-from benchmarks.workers.noop_flows import same
 from holon_actors import flow
 from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
 
 ARRAY_BYTES = 2**20
 COMMAND = (sys.executable, "-m", "benchmarks.workers.holon_cluster")
-
-busy = flow(_tasks.busy)
+HOLON = (sys.executable, "-m", "holon_actors")
+QUIET = ("--log-level", "error")
 
 
 @flow
@@ -40,7 +43,7 @@ def first(data: np.ndarray) -> float:
 
 
 async def _work(coordinator: str) -> None:
-    async with Worker(join=[coordinator], flows=[same, busy, first], max_concurrency=1):
+    async with Worker(join=[coordinator], flows=[first], max_concurrency=1):
         await asyncio.Event().wait()
 
 
@@ -62,13 +65,6 @@ async def _cluster() -> AsyncIterator[Coordinator]:
                 worker.wait()
 
 
-async def _coordinate() -> None:
-    """Run a cluster and print its address. Stop when standard input is closed."""
-    async with _cluster() as coordinator:
-        print(coordinator.endpoint, flush=True)
-        await asyncio.to_thread(sys.stdin.read)
-
-
 async def _batched(client: CoordinatorClient, items: range) -> list[int]:
     return [result async for result in client.map(same, items)]
 
@@ -86,19 +82,30 @@ async def _short_tasks(client: CoordinatorClient, items: range) -> list[int]:
 
 
 async def measured(
-    run: Callable[[CoordinatorClient, range], Awaitable[list[int]]], count: int
+    run: Callable[[CoordinatorClient, range], Awaitable[list[int]]], count: int, members: int = 1
 ) -> float:
-    """Items per second."""
-    process = await asyncio.create_subprocess_exec(
-        *COMMAND, "coordinate", stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    )
-    try:
-        assert process.stdout is not None
-        endpoint = (await process.stdout.readline()).decode().strip()
-        async with CoordinatorClient([endpoint]) as client:
+    """See `rate`."""
+    urls = [f"tcp://127.0.0.1:{free_port()}" for _ in range(members)]
+    with ExitStack() as stack:
+        directory = stack.enter_context(tempfile.TemporaryDirectory())
+        for number, url in enumerate(urls):
+            raft = ("--members", ",".join(urls), "--data-dir", f"{directory}/{number}")
+            command = (*HOLON, "coordinator", "--bind", url, *(raft if members > 1 else ()))
+            stack.enter_context(running((*command, *QUIET)))
+        worker = (*HOLON, "worker", _cluster_flows.__file__, "--join", ",".join(urls))
+        for _ in range(WORKERS):
+            stack.enter_context(running((*worker, "--concurrency", "1", *QUIET)))
+        async with CoordinatorClient(urls) as client:
+            await _wait_for_workers(client)
             return await async_rate(partial(run, client), count)
-    finally:
-        await process.communicate(b"\n")  # closes its input
+
+
+async def _wait_for_workers(client: CoordinatorClient) -> None:
+    while True:
+        job = await client.submit(busy, range(50), each=True)
+        await job
+        if len((await client.describe(job.id)).trace.workers) == WORKERS:
+            return
 
 
 async def array(count: int) -> float:
@@ -114,14 +121,15 @@ async def array(count: int) -> float:
 if __name__ == "__main__":
     if sys.argv[1] == "work":
         asyncio.run(_work(sys.argv[2]))
-    elif sys.argv[1] == "coordinate":
-        asyncio.run(_coordinate())
     else:
         serve(
             {
                 "cluster-tasks": on_loop(partial(measured, _batched)),
                 "cluster-jobs": on_loop(partial(measured, _jobs)),
                 "cluster-1ms": on_loop(partial(measured, _short_tasks)),
+                "cpu-jobs": on_loop(partial(measured, _jobs)),
+                "cpu-jobs-raft": on_loop(partial(measured, _jobs, members=3)),
+                "cpu-1ms": on_loop(partial(measured, _short_tasks)),
                 "cluster-array": on_loop(array),
             }
         )

@@ -142,5 +142,8 @@ if __name__ == "__main__":
             "cluster-tasks": batched,
             "cluster-jobs": jobs,
             "cluster-1ms": short_tasks,
+            "cpu-jobs": jobs,
+            "cpu-jobs-raft": jobs,
+            "cpu-1ms": short_tasks,
         }
     )

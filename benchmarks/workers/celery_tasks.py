@@ -1,0 +1,31 @@
+"""Celery on Valkey, with a pool of two processes."""
+
+import sys
+from functools import partial
+from importlib import import_module
+
+from celery import group
+
+from benchmarks.workers._queues import broker_with
+from benchmarks.workers._serve import serve
+from benchmarks.workers._tasks import JOBS_IN_FLIGHT, WORKERS, rate, slices
+
+APP = "benchmarks.workers._celery_app"
+
+
+def measured(name: str, count: int) -> float:
+    """See `rate`."""
+    worker = ("worker", "-c", str(WORKERS), "--without-gossip", "--without-mingle", "-l", "error")
+    with broker_with([sys.executable, "-W", "ignore", "-m", "celery", "-q", "-A", APP, *worker]):
+        task = getattr(import_module(APP), name)  # it needs the broker's address
+
+        def run(items: range) -> list[int]:
+            waves = slices(items, JOBS_IN_FLIGHT)
+            return [each for wave in waves for each in group(map(task.s, wave))().get()]
+
+        return rate(run, count)
+
+
+if __name__ == "__main__":
+    jobs = partial(measured, "same")
+    serve({"cpu-jobs": jobs, "cpu-jobs-raft": jobs, "cpu-1ms": partial(measured, "busy")})
