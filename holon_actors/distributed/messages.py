@@ -245,6 +245,7 @@ class OpenJob:
     each: bool = False  # the result is a list, with one for each task
     wait_for_workers_s: float | None = None
     depth: int = 0  # of jobs whose tasks wait for this one
+    holds_slot: bool = False  # its client is a task that keeps its slot while it waits
 
     def overdue(self) -> str:
         """Return the text for `JobTimeout`."""

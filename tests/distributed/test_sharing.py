@@ -12,6 +12,7 @@ import pytest
 
 from holon_actors import flow
 from holon_actors.distributed import Coordinator, CoordinatorClient
+from holon_actors.distributed.nested_jobs import current_nesting
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster, this_worker, working
 
@@ -204,26 +205,52 @@ def test_jobs_with_a_key_do_not_hold_up_other_jobs_of_their_flow():
     run_cluster(scenario, [nap], workers=2, slots=1)
 
 
+def run_nested(scenario, served, clients, slots):
+    """Run a scenario with one worker, whose tasks have `clients` of its coordinator."""
+
+    async def run(sim):
+        async def start(system):
+            await working(served, slots)(system)
+            for _ in range(slots):
+                clients.append(CoordinatorClient(["sim://c"], system=system))
+                await clients[-1].start()
+
+        sim.node("w", start=start)
+        async with Coordinator(["sim://w"], system=sim.node("c")) as coordinator:
+            await scenario(coordinator)
+
+    Simulation(1).run(run)
+
+
 def test_tasks_that_wait_for_jobs_of_the_same_cluster_finish_with_one_slot():
     clients = []
 
     @flow
     async def fibonacci(n: int) -> int:
-        if n < 2:
-            return n
-        return sum(await collect(clients[0].map(fibonacci, [n - 1, n - 2])))
+        return n if n < 2 else sum(await collect(clients[0].map(fibonacci, [n - 1, n - 2])))
 
-    async def scenario(sim):
-        async def start(system):
-            await working([fibonacci], 1)(system)
-            clients.append(CoordinatorClient(["sim://c"], system=system))
-            await clients[0].start()
+    async def scenario(coordinator):
+        assert await collect(coordinator.map(fibonacci, [5, 6, 4], timeout=60)) == [5, 8, 3]
 
-        sim.node("w", start=start)
-        async with Coordinator(["sim://w"], system=sim.node("c")) as coordinator:
-            assert await collect(coordinator.map(fibonacci, [5, 6, 4], timeout=60)) == [5, 8, 3]
+    run_nested(scenario, [fibonacci], clients, slots=1)
 
-    Simulation(1).run(scenario)
+
+def test_waiting_tasks_that_cannot_free_their_slots_get_an_error_that_says_so():
+    clients = []
+
+    @flow
+    async def parent(number: int) -> str:
+        current_nesting.set(None)  # as in a worker process
+        await asyncio.sleep(1)
+        return await clients[number].execute(nap, 20.0)
+
+    async def scenario(coordinator):
+        assert await coordinator.execute(parent, 0) == "w"
+        both = await collect(coordinator.map(parent.result(), [0, 1], timeout=60))
+        (failed,) = [each for each in both if not each.is_ok]
+        assert "every slot of its workers has a task that waits" in str(failed.error)
+
+    run_nested(scenario, [parent, nap], clients, slots=2)
 
 
 def test_a_busy_worker_keeps_its_tasks_gets_no_more_and_counts_no_death():

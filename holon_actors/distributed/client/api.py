@@ -30,6 +30,7 @@ from holon_actors.distributed.nested_jobs import current_nesting
 from holon_actors.distributed.reports import DescribeJob, DescribeJobs, JobDetails, JobInfo, LogLine
 from holon_actors.flows import current_context
 from holon_actors.flows.running import current_caller
+from holon_actors.interprocess.task_output import current_output
 from holon_actors.trace_context import current_trace
 
 __all__ = ["JobApi"]
@@ -234,6 +235,10 @@ class JobApi:
         trace, nesting = current_trace.get(), current_nesting.get()
         if trace is not None:
             fields.update(trace=trace.traceparent, trace_state=trace.state, baggage=trace.baggage)
+        if nesting is not None:
+            fields["depth"] = nesting.depth + 1
+        elif current_output.get() is not None:  # this is a process of a worker
+            fields.update(depth=1, holds_slot=True)
         wait_s = self._wait_for_workers_s if wait_for_workers is None else wait_for_workers
         opening = OpenJob(
             id=job_id or self._contact.new_id(),
@@ -253,7 +258,6 @@ class JobApi:
             requires=target.requires,
             own_code=target.code,
             wait_for_workers_s=check_wait(wait_s),
-            depth=0 if nesting is None else nesting.depth + 1,
             **fields,
         )
         check_opening(opening)

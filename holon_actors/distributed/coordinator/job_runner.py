@@ -14,8 +14,9 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors import ActorRef
-from holon_actors.actors.remote.error_codec import describe
 from holon_actors.distributed.coordinator.code_warnings import changed_code, other_code
+from holon_actors.distributed.coordinator.deadlocks import Deadlocks, deadlock_text
+from holon_actors.distributed.coordinator.job_errors import described, error_of_lost
 from holon_actors.distributed.coordinator.job_reports import JobReports
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import (
@@ -37,7 +38,6 @@ from holon_actors.distributed.errors import (
     JobNotFound,
     JobNotKept,
     JobTimeout,
-    PoisonTask,
 )
 from holon_actors.distributed.messages import (
     AddInput,
@@ -106,6 +106,7 @@ class JobRunner:
         self.jobs: dict[str, RunningJob] = {}
         self._ending: dict[str, RunningJob] = {}  # whose end is not stored yet
         self._watch = JobWatch()
+        self._deadlocks = Deadlocks()
         self._retention = Retention(settings, store.table.jobs)
         self.kept = KeptReads(store, self._workers, self._run_again)
         self.reports = JobReports(ChainMap(self.jobs, self._ending), store, clock, wall)
@@ -204,6 +205,8 @@ class JobRunner:
     def _schedule(self, job: RunningJob) -> JobTasks:
         tasks = job.tasks = self._scheduler.add_job(job.plan(), self._clock())
         self._watch.add(job)
+        if job.opened.holds_slot:
+            self._deadlocks.jobs[job.opened.id] = job
         versions, own = tasks.work.versions, job.opened.own_code
         if own and versions and own not in versions:
             self._warn(job, other_code(job.needs, own, min(versions)))
@@ -212,6 +215,7 @@ class JobRunner:
     def _unschedule(self, job: RunningJob) -> None:
         self._watch.remove(job)
         self._streamed.pop(job.opened.id, None)
+        self._deadlocks.jobs.pop(job.opened.id, None)
         self._workers.cancel(self._scheduler.remove_job(job.opened.id))
 
     def _warn(self, job: RunningJob, text: str | None) -> None:
@@ -526,6 +530,8 @@ class JobRunner:
         for lease in self._scheduler.copy_stragglers(now):
             self._send(lease)
         self._tell_slots()
+        if (stuck := self._deadlocks.victim(now)) is not None:
+            self._end_deadlock(stuck)
         for job in self._watch.late(now):
             text = job.opened.overdue()
             if job.tasks is not None and not job.tasks.work.whole.workers:
@@ -533,6 +539,13 @@ class JobRunner:
             self._fail(job, described(JobTimeout(text)), None, "")
         for job in () if expects_workers else self._watch.starved(now, self._workers.patience_s):
             self._fail(job, described(self._workers.no_workers(job.needs)), None, "")
+
+    def _end_deadlock(self, job: RunningJob) -> None:
+        text = deadlock_text(job.opened.flow)
+        if job.opened.durable:  # the task that has submitted it may not be waiting at all
+            self._warn(job, text)
+        else:
+            self._fail(job, described(JobError(text)), None, "")
 
     def _forget_ended(self) -> None:
         jobs = self._store.table.jobs
@@ -551,19 +564,3 @@ class JobRunner:
             if job.slots != job.tasks.work.slots:
                 job.slots = job.tasks.work.slots
                 self._tell(job.client, JobOpened(job.opened.id, slots=job.slots))
-
-
-def described(error: BaseException) -> list[Any]:
-    """Return an error for the wire. One that was not raised has no traceback to show."""
-    *facts, trace = describe(error)
-    return [*facts, trace if error.__traceback__ is not None else ""]
-
-
-def error_of_lost(lost: Lost, flow: str) -> list[Any]:
-    """Return the error of a task that died with its worker and is not tried again."""
-    if not lost.is_poison:
-        return described(OutcomeUnknown(flow))
-    text = (
-        f"task {lost.span[0]} of flow {flow!r} has ended several workers, the last: {lost.worker}"
-    )
-    return described(PoisonTask(text))
