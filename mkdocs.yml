@@ -46,6 +46,8 @@ nav:
       - Kafka: kafka.md
       - Redis: redis.md
       - Coordinators and workers: cluster.md
+      - Dask and Ray: dask-and-ray.md
+      - Values between processes: values.md
       - Service mesh: mesh.md
       - Nodes and membership: nodes.md
       - Raft: raft.md

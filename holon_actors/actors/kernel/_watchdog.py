@@ -81,7 +81,7 @@ class Watchdog:
             cell = dispatcher.current
             item = cell._current if cell is not None else None
             if item is None:
-                seen = None
+                seen = reported = None  # a message may be large
                 if dispatcher.turns == seen_turns:
                     self._park()
                 seen_turns = dispatcher.turns
