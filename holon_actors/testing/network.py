@@ -281,7 +281,7 @@ class SimNetwork:
             transport.busy_until_ns = math.inf if busy else min(transport.busy_until_ns, now_ns)
 
     def _quiet_s(self, channel: SimChannel) -> float:
-        """See `Channel.quiet_s`. Only busy nodes show signs of life other than frames."""
+        """See `WatchedChannel.quiet_s`. Only busy nodes show signs of life other than frames."""
         other = self._other_end(channel)
         if other is None or other.busy_until_ns < 0 or channel.closed:
             return math.inf

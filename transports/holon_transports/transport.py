@@ -11,9 +11,9 @@ All calls, in both directions, are made on the event loop's thread.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol, TypeAlias, runtime_checkable
 
-__all__ = ["Buffer", "Channel", "Frames", "Receiver", "Transport"]
+__all__ = ["Buffer", "Channel", "Frames", "Receiver", "Transport", "WatchedChannel"]
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -43,15 +43,22 @@ class Channel(Protocol):
         """
         ...
 
+    def close(self) -> None:
+        """Close the channel. Frames that were accepted are still sent if that takes no waiting."""
+        ...
+
+
+@runtime_checkable
+class WatchedChannel(Channel, Protocol):
+    """A channel that can tell a busy peer from a lost one. With any other, a silent peer is
+    lost.
+    """
+
     def quiet_s(self) -> float:
         """Return the seconds since the peer's process last showed that it runs, which it does even
         while its event loop is blocked. Infinity if the connection that carried the peer's last
         frames has ended, also if there is a new one. May take a system call.
         """
-        ...
-
-    def close(self) -> None:
-        """Close the channel. Frames that were accepted are still sent if that takes no waiting."""
         ...
 
 

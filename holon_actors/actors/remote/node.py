@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import Channel, TransportError
+from holon_transports.transport import WatchedChannel
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
@@ -127,7 +128,7 @@ class Node:
         channel = link.heard_by if conversation.was_up else conversation.channel
         if channel is None or not self.settings.busy_s or link.endpoint in self._overdue:
             return math.inf
-        return channel.quiet_s()
+        return channel.quiet_s() if isinstance(channel, WatchedChannel) else math.inf
 
     def peer_at(self, endpoint: str) -> Greeting | None:
         """Return the greeting of the node that the link to an endpoint has reached, or None."""

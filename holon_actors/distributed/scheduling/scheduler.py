@@ -27,6 +27,7 @@ from holon_actors.util.random_source import UniformSource
 __all__ = ["Lost", "Scheduler"]
 
 _BYTES_PER_S = 250e6  # a large value counts as work, so that few of them are in flight
+_MOVING_S = 1.0  # for which batches may wait at a worker that keeps finishing others
 _NO_OFFER = Offer()
 
 
@@ -328,6 +329,7 @@ class Scheduler:
         del worker.leases[lease.number]
         worker.used -= lease.slots
         worker.load -= lease.weight
+        worker.has_ended = True
         if not worker.used:
             worker.reserved = False
         worker.update()
@@ -429,7 +431,9 @@ class Scheduler:
         recalled = []
         for worker in self.workers.values():
             oldest = next(iter(worker.leases.values()), None)
-            if oldest is None or now - oldest.began < QUICK_S:
+            # While batches end there, it is more likely that the whole machine is slow.
+            patience_s, worker.has_ended = _MOVING_S if worker.has_ended else QUICK_S, False
+            if oldest is None or now - oldest.began < patience_s:
                 continue
             self._weigh_again(worker, now)
             if worker.offer.is_current:

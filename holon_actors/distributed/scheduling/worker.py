@@ -25,8 +25,8 @@ class WorkerLoad:
     """
 
     __slots__ = (
-        *("busy", "code", "draining", "extra", "flows", "leases", "least_weight", "load"),
-        *("members", "name", "offer", "reserved", "resting", "slots", "used"),
+        *("busy", "code", "draining", "extra", "flows", "has_ended", "leases", "least_weight"),
+        *("load", "members", "name", "offer", "reserved", "resting", "slots", "used"),
     )
 
     def __init__(self, name: str, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:
@@ -37,6 +37,7 @@ class WorkerLoad:
         self.extra = 0  # slots that waiting tasks have freed, less those that others block
         self.leases: dict[int, Lease] = {}
         self.members: dict[FlowWork, Member] = {}  # its place among the workers that can do a job
+        self.has_ended = False  # a lease, since the scheduler has last looked for slow ones
         self.draining = False
         self.reserved = False  # for a task that has to run alone
         self.resting = False  # it has refused a batch

@@ -1,4 +1,4 @@
-"""`Channel.quiet_s`: signs of life that need no event loop, at both ends of a connection."""
+"""`WatchedChannel.quiet_s`: signs of life that need no event loop, at both ends of a connection."""
 
 from __future__ import annotations
 

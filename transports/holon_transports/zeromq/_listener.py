@@ -116,7 +116,7 @@ class Listener:
         self._probe_later()
 
     def quiet_s(self, channel: AcceptedChannel) -> float:
-        """See `Channel.quiet_s`."""
+        """See `WatchedChannel.quiet_s`."""
         if not self._is_connected(channel):
             return math.inf
         return traffic_of(channel.descriptor).quiet_s if self._measured else 0.0
