@@ -11,7 +11,7 @@ All calls, in both directions, are made on the event loop's thread.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeAlias, runtime_checkable
+from typing import Protocol, TypeAlias
 
 __all__ = ["Buffer", "Channel", "Frames", "Receiver", "Transport", "WatchedChannel"]
 
@@ -48,7 +48,6 @@ class Channel(Protocol):
         ...
 
 
-@runtime_checkable
 class WatchedChannel(Channel, Protocol):
     """A channel that can tell a busy peer from a lost one. With any other, a silent peer is
     lost.

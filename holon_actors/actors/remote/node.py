@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import math
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from holon_transports import Channel, TransportError
 from holon_transports.transport import WatchedChannel
@@ -128,7 +128,9 @@ class Node:
         channel = link.heard_by if conversation.was_up else conversation.channel
         if channel is None or not self.settings.busy_s or link.endpoint in self._overdue:
             return math.inf
-        return channel.quiet_s() if isinstance(channel, WatchedChannel) else math.inf
+        return (
+            cast("WatchedChannel", channel).quiet_s() if hasattr(channel, "quiet_s") else math.inf
+        )
 
     def peer_at(self, endpoint: str) -> Greeting | None:
         """Return the greeting of the node that the link to an endpoint has reached, or None."""

@@ -58,7 +58,7 @@ class ZmqSettings:
     probe_patience_s: float = 10.0
 
     # Replaces `probe_patience_s` where the kernel does not tell when the last byte arrived: for
-    # ipc://, and outside of Linux. `WatchedChannel.quiet_s` notices a stopped peer there only after this
+    # ipc://, and outside of Linux. `quiet_s` notices a stopped peer there only after this
     # time. None: `probe_patience_s`.
     unmeasured_patience_s: float | None = None
 
