@@ -237,6 +237,8 @@ class JobRunner:
         if piece.complete:
             self._streamed.pop(piece.job, None)
         if job.is_accepted:
+            assert job.tasks is not None
+            job.tasks.is_growing = not piece.complete
             if piece.value is not None:
                 size = 0 if job.opened.slice_of else size_of(piece.value)
                 self._scheduler.extend(piece.job, piece.start, piece.stop, size)

@@ -61,8 +61,8 @@ class JobTasks:
     """
 
     __slots__ = (
-        *("code", "deaths", "done", "end", "is_queued", "is_unusual", "leases", "pace_s", "piece"),
-        *("plan", "retried", "suspects", "task_bytes", "waiting", "work"),
+        *("code", "deaths", "done", "end", "is_growing", "is_queued", "is_unusual", "leases"),
+        *("pace_s", "piece", "plan", "retried", "suspects", "task_bytes", "waiting", "work"),
     )
 
     def __init__(self, plan: JobPlan, work: FlowWork) -> None:
@@ -75,6 +75,7 @@ class JobTasks:
         self.suspects = Spans()  # have to run alone, as the next death is the last
         self.done = Spans()
         self.end = ENDLESS  # tasks from here on are not needed
+        self.is_growing = False  # more input will come
         self.is_queued = False  # in a line
         self.is_unusual = False  # it may take longer than other jobs of its flow
         self.leases: dict[int, Lease] = {}
@@ -110,7 +111,8 @@ class JobTasks:
         waiting = self.waiting.count
         if self.pace_s is None and self.plan.partition:
             return self._within_bytes(waiting // (_FIRST_SLICES * slots), settings)
-        share = ceil(waiting / (2 * slots))  # so that all workers end at the same time
+        # Batches shrink towards the end, so that all workers end at the same time.
+        share = ceil(waiting / (slots if self.is_growing else 2 * slots))
         usual = self.usual_size(settings)
         # At least a piece, unless it takes long: its input would go to several workers.
         return min(max(share, usual // _LAST_SHARE, self.piece), usual)
