@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Any
 
 import pytest
@@ -37,7 +37,12 @@ ITEMS = 40 if SOAK else 16
 # Chance ends many workers here, and no task is to blame.
 SETTINGS = SchedulingSettings(poison_threshold=1_000)
 FAULTS = FaultPlan.swarm(
-    loss=0.1, crash_every_s=3.0, pause_every_s=3.0, partition_every_s=3.0, reset_every_s=2.0
+    loss=0.1,
+    crash_every_s=3.0,
+    pause_every_s=3.0,
+    busy_every_s=3.0,
+    partition_every_s=3.0,
+    reset_every_s=2.0,
 )
 
 
@@ -73,9 +78,22 @@ async def pay(cents: int) -> int:
     return cents
 
 
+@flow
+async def erratic(x: int) -> int:
+    """Mostly takes no time, so that its tasks are sent ahead in batches, and then given back."""
+    paid[x] += 1
+    await asyncio.sleep(1.5 * (x % 37 == 36))
+    if x == 150:
+        raise ValueError("a bad item")
+    return x
+
+
+erratic_once = flow(erratic, name="erratic_once", idempotent=False)
+
+
 def worker_of(system: ActorSystem) -> Worker:
     return Worker(
-        flows=[double, total, pay, uneven],
+        flows=[double, total, pay, uneven, erratic, erratic_once],
         max_concurrency=2,
         engine=Engine(max_concurrency=2, system=system),
         name=system.name,
@@ -257,6 +275,32 @@ async def paying(sim: Simulation) -> None:
     assert max(paid.values()) == 1
 
 
+async def giving_back(sim: Simulation) -> None:
+    paid.clear()
+    Cluster(sim)
+    async with CoordinatorClient(URLS, system=sim.node("client")) as client:
+
+        async def up_to_the_bad_item(key: str | None) -> None:
+            results = client.map(erratic, range(200), hash_key=key)
+            assert [await anext(results) for _ in range(150)] == list(range(150))
+            with pytest.raises(ValueError, match="a bad item"):
+                await anext(results)
+
+        async def at_most_once() -> None:
+            items = list(range(1_000, 1_200))
+            with suppress(OutcomeUnknown):
+                assert await (await client.submit(erratic_once, items, each=True)) == items
+            assert max(paid[x] for x in items) <= 1
+
+        async def tiny_jobs() -> None:
+            await client.execute(erratic, 0)
+            jobs = [await client.submit(erratic.retry(2), x) for x in range(30, 45)]
+            assert await asyncio.gather(*jobs) == list(range(30, 45))
+
+        maps = up_to_the_bad_item(None), up_to_the_bad_item("key")
+        await within_reason(sim, *maps, at_most_once(), tiny_jobs())
+
+
 def test_results_that_stay_at_their_workers_are_there_once_too(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -266,7 +310,9 @@ def test_results_that_stay_at_their_workers_are_there_once_too(
     )
 
 
-@pytest.mark.parametrize("scenario", [losing_workers, losing_coordinators, restarting, paying])
+@pytest.mark.parametrize(
+    "scenario", [losing_workers, losing_coordinators, restarting, paying, giving_back]
+)
 def test_each_result_is_there_once_whatever_fails(scenario: Any) -> None:
     explore(scenario, seeds=RUNS, faults=FAULTS, shrink_s=0.0, check_determinism=SOAK > 0)
 

@@ -36,7 +36,7 @@ async def result_of(
         if not kept:
             break
         for first in kept:
-            if job.is_over and _is_kept(job, first):
+            if _is_kept(job, first):  # else the job runs again, or another task has fetched it
                 await _fetch(contact, job, first)
     parts = [part for _, (_, part) in sorted(job.results.items())]
     if job.opened.each:

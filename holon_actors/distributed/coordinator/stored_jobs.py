@@ -186,20 +186,26 @@ def _encoded(job: StoredJob) -> bytes:
         (each.start, each.stop, each.fresh, each.results and each.results.content, each.code)
         for each in job.results
     ]
-    nested = _OF_OPENED(job.opened), list(job.done), results, list(map(_OF_LINE, job.log))
-    return marshal.dumps((*nested, trace and _OF_TRACE(trace), shares, _OF_JOB(job)))
+    nested: Any = _OF_OPENED(job.opened), list(job.done), results, list(map(_OF_LINE, job.log))
+    return marshal.dumps(
+        (*nested, None if trace is None else _OF_TRACE(trace), shares, _OF_JOB(job))
+    )
 
 
 def _decoded(job: StoredJob | _Encoded) -> StoredJob:
     if isinstance(job, StoredJob):
         return job
     opened, done, results, log, trace, shares, own = marshal.loads(job[2])  # noqa: S302  # its own
+    workers = [WorkerShare(*share) for share in shares]
     return StoredJob(
         OpenJob(**dict(zip(_OPENED, opened, strict=True))),
         [],
         done=Spans(done),
-        results=[StoredResults(*span, Packed(value), code=code) for *span, value, code in results],
+        results=[
+            StoredResults(start, stop, fresh, Packed(value), code=code)
+            for start, stop, fresh, value, code in results
+        ],
         log=[LogLine(*line) for line in log],
-        trace=trace and JobTrace(*trace, workers=[WorkerShare(*share) for share in shares]),
+        trace=None if trace is None else JobTrace(*[*trace, workers]),
         **dict(zip(_OWN, own, strict=True)),
     )
