@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from holon_actors import OutcomeUnknown
+from holon_actors import FlowInputError, OutcomeUnknown
 from holon_actors.distributed import Coordinator, JobCancelled, NoWorkers
 from tests.distributed.backend_clusters import CLUSTERS, Foreign, Own, Pool
 from tests.distributed.backend_flows import (
@@ -148,6 +148,14 @@ async def test_a_drain_waits_for_jobs(coordinator: Coordinator, tmp_path: Path) 
         path.touch()
     assert draining.result() == 0
     assert await job == str(path)
+
+
+async def test_a_map_of_results_continues_past_invalid_and_failed_items(
+    coordinator: Coordinator,
+) -> None:
+    async with aclosing(coordinator.map(fail_at.result(), ["x", 37, 1])) as results:
+        invalid, failed, fine = [result async for result in results]
+    assert (type(invalid.error), type(failed.error), fine.value) == (FlowInputError, ValueError, 1)
 
 
 async def test_the_tasks_of_a_key_run_in_one_process(coordinator: Coordinator) -> None:

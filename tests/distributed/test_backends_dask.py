@@ -142,6 +142,20 @@ async def test_dask_does_not_run_the_batch_of_a_lost_worker_again(
     assert len(CALLS.workers) == 1
 
 
+async def test_a_lost_connection_counts_as_one_death(
+    cluster: Any, coordinator: Coordinator
+) -> None:
+    await two_workers(cluster)
+    job = await coordinator.submit(flow(lambda x: hold(x), name="repeatable"), 0)
+    await until(lambda: bool(CALLS.workers), 60.0)
+    (client,) = cluster.scheduler.plugins["holon-claims"]._sessions
+    cluster.scheduler.client_comms[client].abort()
+    await until(lambda: len(CALLS.workers) == 2, 60.0)
+    CALLS.may_finish.set()
+    await job
+    assert (await coordinator.describe(job.id)).trace.retries == 1
+
+
 async def test_a_coordinator_connects_again_and_leaves_nothing_at_the_scheduler(
     cluster: Any, coordinator: Coordinator
 ) -> None:

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from holon_actors.distributed.backends.capacity import missing_slots, slots_by_labels, worker_of_key
+from holon_actors.distributed.backends.capacity import (
+    missing_slots,
+    shares_of,
+    slots_by_labels,
+    worker_of_key,
+)
 from holon_actors.distributed.backends.cluster import Capacity, Task
 from holon_actors.distributed.backends.dask_moves import (
     GiveUp,
@@ -22,6 +27,13 @@ GPU = frozenset({"gpu"})
 def test_a_label_has_as_many_slots_as_its_resource_allows() -> None:
     workers = [Capacity(8, {"gpu": 2, "half": 0.5}), Capacity(1, {"gpu": 4}), Capacity(3)]
     assert slots_by_labels(workers) == {GPU: 3, NONE: 9}
+
+
+def test_the_coordinator_sees_all_slots_in_a_bounded_number_of_shares() -> None:
+    shares = shares_of([Capacity(4, {"gpu": 1}), Capacity(2)])
+    assert shares == {(GPU, 1): 1, (NONE, 1): 3, (NONE, 2): 2}
+    large = shares_of([Capacity(1)] * 1_001)
+    assert (len(large), sum(large.values())) == (16, 1_001)
 
 
 def test_a_worker_that_leaves_moves_only_its_own_keys() -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, PipeFailed, Terminated
-from holon_actors.distributed.backends.capacity import missing_slots, slots_by_labels
+from holon_actors.distributed.backends.capacity import missing_slots, shares_of, slots_by_labels
 from holon_actors.distributed.backends.cluster import Capacity, Cluster, Labels
 from holon_actors.distributed.backends.cluster_worker import ClusterWorker, Resize
 from holon_actors.distributed.backends.submitter import Submitter
@@ -28,7 +28,7 @@ class _Found:
 
 
 class BackendActor(Actor):
-    """Has a `ClusterWorker` for each set of labels in the cluster, and tells the coordinator why
+    """Has a `ClusterWorker` for each share of the slots, and tells the coordinator why
     there is none. `demand` returns the number of batches that wait, by the labels that they need.
     """
 
@@ -42,7 +42,7 @@ class BackendActor(Actor):
         self._coordinator = coordinator
         self._demand = demand
         self._submitter = Submitter(cluster)
-        self._workers: dict[Labels, ActorRef[Any]] = {}
+        self._workers: dict[tuple[Labels, int], ActorRef[Any]] = {}
         self._slots: Mapping[Labels, int] = {}
         self._waited: Mapping[Labels, int] = {}  # the demand at the last poll
         self._is_connected = True  # `Coordinator.start` has done it
@@ -93,13 +93,17 @@ class BackendActor(Actor):
     def _on_found(self, workers: Mapping[str, Capacity]) -> None:
         self._submitter.workers = workers
         self._slots = slots_by_labels(workers.values())
-        for labels in self._workers.keys() - self._slots.keys():
-            self._workers.pop(labels).tell(Resize(0))
-        for labels, slots in self._slots.items():
-            if labels in self._workers:
-                self._workers[labels].tell(Resize(slots))
-            else:
-                name = " ".join((self._cluster.url, *(f"[{each}]" for each in sorted(labels))))
-                arguments = self._submitter, self._coordinator, name, labels, slots
-                worker = self._workers[labels] = self.spawn(ClusterWorker, *arguments)
-                self.watch(worker)
+        shares = shares_of(workers.values())
+        for key in self._workers.keys() - shares.keys():
+            self._workers.pop(key).tell(Resize(0))
+        for key, slots in shares.items():
+            if key in self._workers:
+                self._workers[key].tell(Resize(slots))
+                continue
+            labels, number = key
+            name = f"{self._cluster.url}#{number}"
+            if labels:
+                name += f" ({', '.join(sorted(labels))})"
+            arguments = self._submitter, self._coordinator, name, labels, slots
+            worker = self._workers[key] = self.spawn(ClusterWorker, *arguments)
+            self.watch(worker)

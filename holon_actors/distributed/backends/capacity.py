@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from hashlib import blake2b
 from math import ceil
 
 from holon_actors.distributed.backends.cluster import Capacity, Labels
 
-__all__ = ["missing_slots", "slots_by_labels", "worker_of_key"]
+__all__ = ["missing_slots", "shares_of", "slots_by_labels", "worker_of_key"]
 
 _BACKLOG_S = 5.0  # in which the backlog should be done; Dask's default too
+_SHARES_MAX = 16  # for each set of labels
 _REQUEST_MAX = 256  # slots at a time, as each is a task at the cluster
 
 
@@ -24,6 +25,21 @@ def slots_by_labels(workers: Iterable[Capacity]) -> dict[Labels, int]:
         for worker in workers
         for slot in range(worker.slots)
     )
+
+
+def shares_of(workers: Collection[Capacity]) -> dict[tuple[Labels, int], int]:
+    """Divide the slots into the workers that a coordinator sees, by their labels and a number.
+
+    With a single one, the whole cluster would be idle while a task that may have crashed workers
+    runs alone, and a slow batch could get no copy.
+    """
+    owners = Counter(labels for worker in workers for labels in slots_by_labels([worker]))
+    shares = {}
+    for labels, slots in slots_by_labels(workers).items():
+        parts = min(owners[labels], _SHARES_MAX)
+        for number in range(parts):
+            shares[labels, number + 1] = slots // parts + (number < slots % parts)
+    return shares
 
 
 def worker_of_key(key: str, labels: Labels, workers: Mapping[str, Capacity]) -> str | None:

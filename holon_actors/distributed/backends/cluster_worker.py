@@ -1,4 +1,4 @@
-"""The actor that a coordinator sees as a worker: all slots of a cluster with the same labels."""
+"""The actor that a coordinator sees as a worker: a share of a cluster's slots."""
 
 from __future__ import annotations
 

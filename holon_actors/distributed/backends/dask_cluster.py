@@ -37,6 +37,11 @@ __all__ = ["DaskCluster"]
 
 CONNECT_S = 10.0
 _WORKER_WAIT_S = 2.0  # of `scatter`, for a worker to exist
+_LOST = "the connection to the scheduler was lost"
+
+
+class _NoReply(Exception):
+    """It is unknown whether a batch has started."""
 
 
 @dataclass(slots=True)
@@ -55,6 +60,7 @@ class DaskCluster:
         self.url = url
         self._place = place
         self._client: Any = None
+        self._stream: Any = None  # of the client, while its session is known to exist
         self._submitted: dict[str, _Submitted] = {}  # by key
         self._placeholders: dict[Labels, list[Any]] = {}  # their futures
 
@@ -76,16 +82,24 @@ class DaskCluster:
         except BaseException:
             await client.close()
             raise
-        self._client = client
+        self._client, self._stream = client, client.scheduler_comm
+
+    @property
+    def _has_session(self) -> bool:
+        """Dask's client reconnects by itself, but its session is gone then."""
+        stream = self._stream
+        return stream is not None and self._client.scheduler_comm is stream and not stream.closed()
 
     async def poll(self) -> Mapping[str, Capacity]:
         """Return the running workers by their addresses, and move the tasks that are stuck."""
+        if not self._has_session:
+            raise ConnectionError(_LOST)
         client = self._client
         found = await reply_of(
             client.scheduler.holon_poll(client=client.id, keys=[*self._submitted])
         )
         if found is None:
-            raise ConnectionError("the connection to the scheduler was lost")
+            raise ConnectionError(_LOST)
         for key, status in found["statuses"].items():
             if key in self._submitted:
                 self._submitted[key].report(pickle.loads(status))  # noqa: S301  # as all of Dask
@@ -122,15 +136,19 @@ class DaskCluster:
     async def run(self, task: Task, report: Callable[[Status], None]) -> Outcome:
         """Run a batch where Dask chooses, or at `task.worker`."""
         client, worker = self._client, task.worker
-        if client is None or client.status != "running":
-            raise NotStarted("the scheduler is unreachable")
         moves = count()
         while True:
+            if not self._has_session or client is not self._client:
+                raise NotStarted(_LOST)
             key = f"{task.batch.flow}-{uuid4().hex}"  # Dask's dashboard shows the first part
             future = _submit(client, key, task, worker)
             submitted = self._submitted[key] = _Submitted(task, report, 2 ** next(moves))
             try:
                 result = await _settled(client, key, future, submitted)
+            except _NoReply as error:
+                if client is self._client:
+                    self._stream = None  # or each retry would count as another death
+                raise WorkerDied(_LOST) from error
             finally:
                 del self._submitted[key]
                 future.release()
@@ -140,7 +158,7 @@ class DaskCluster:
 
     async def close(self) -> None:
         """Disconnect."""
-        client, self._client = self._client, None
+        client, self._client, self._stream = self._client, None, None
         self._placeholders.clear()
         if client is not None:
             await client.close()
@@ -203,12 +221,10 @@ async def _result_of(future: Awaitable[Outcome | None]) -> Outcome | GiveUp:
 
 
 async def _recall(client: Any, key: str) -> bool:
-    """Return True if a batch has not started. It then never will. Raises `WorkerDied` if the
-    scheduler does not reply.
-    """
+    """Return True if a batch has not started. It then never will. Raises `_NoReply`."""
     try:
         return bool(
             await reply_of(client.scheduler.holon_claim(client=client.id, key=key, worker=""))
         )
     except Exception as error:  # a closed client raises errors of many types
-        raise WorkerDied("the connection to the scheduler was lost") from error
+        raise _NoReply from error

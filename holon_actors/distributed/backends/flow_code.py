@@ -9,7 +9,7 @@ import pickle
 import pickletools
 import sys
 import zlib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from types import CodeType
 from typing import Any
@@ -21,6 +21,7 @@ from holon_actors.distributed.backends.own_modules import Source, sources_of
 from holon_actors.distributed.packed import Packed, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
+from holon_actors.flows.combinators.failure import ResultBody
 from holon_actors.interprocess import module_places
 from holon_actors.interprocess.context_parts import code_pickler
 from holon_actors.runtime import UnpicklableFlow
@@ -48,6 +49,9 @@ class FlowCode:
             raise ConfigError(f"{served!r}: a backend has no flows by name; pass the flow itself")
         made = served if isinstance(served, Flow) else flow(served)
         allow_hinted_classes(made)
+        if isinstance(made.body, ResultBody) and made.meta.name == made.body.kind:
+            body = replace(made.body, takes_invalid_input=True)  # so an invalid item fails alone
+            made = type(made)(body, made.given_meta, made.settings)
         try:
             code, named = _pickled((_script_classes(), made))
             return cls(pack([_this_process(), _compressed(sources_of(named)), code]))

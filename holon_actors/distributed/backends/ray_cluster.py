@@ -206,7 +206,10 @@ class _Ray:
     def _submit(self, key: str, task: Task) -> _Call:
         from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy  # noqa: PLC0415
 
-        self._check()
+        try:
+            self._check()
+        except ConnectionError as error:
+            raise NotStarted(str(error)) from error
         options = _options(task.labels)
         if task.worker is not None:
             node = task.worker.partition("/")[0]
