@@ -184,6 +184,8 @@ OUTSIDE = {
     "runtime/_worker_main.py",
     "distributed/backends/batch_task.py",
     "distributed/backends/dask_cluster.py",
+    "distributed/backends/ray_cluster.py",
+    "distributed/backends/replies.py",
     "distributed/worker/gil_watch.py",  # real threads
     "distributed/worker/task_log.py",  # a printed line gets the time of day, as a log record does
 }

@@ -7,7 +7,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, PipeFailed, Terminated
-from holon_actors.distributed.backends.capacity import missing_slots, shares_of, slots_by_labels
+from holon_actors.distributed.backends.capacity import (
+    missing_slots,
+    shares_of,
+    slots_by_labels,
+    slots_with,
+)
 from holon_actors.distributed.backends.cluster import Capacity, Cluster, Labels
 from holon_actors.distributed.backends.cluster_worker import ClusterWorker, Resize
 from holon_actors.distributed.backends.submitter import Submitter
@@ -74,10 +79,13 @@ class BackendActor(Actor):
             self._is_connected = True
             self._coordinator.tell(Linked(self._cluster.url, self.ref), self.ref)
         workers = await self._cluster.poll()
-        slots, waiting = slots_by_labels(workers.values()), dict(self._demand())
-        # New slots are not in use yet, so the demand says nothing about them.
-        waited = self._waited if slots == self._slots else {}
-        await self._cluster.request(missing_slots(waiting, waited, slots, self._submitter.batch_s))
+        slots = slots_by_labels(workers.values())
+        waiting = {  # new slots are not in use yet, and will take some
+            labels: count - max(0, slots_with(labels, slots) - slots_with(labels, self._slots))
+            for labels, count in self._demand().items()
+        }
+        batch_s = self._submitter.batch_s
+        await self._cluster.request(missing_slots(waiting, self._waited, slots, batch_s))
         self._waited = waiting
         return _Found(workers)
 

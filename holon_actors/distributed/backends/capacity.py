@@ -9,7 +9,7 @@ from math import ceil
 
 from holon_actors.distributed.backends.cluster import Capacity, Labels
 
-__all__ = ["missing_slots", "shares_of", "slots_by_labels", "worker_of_key"]
+__all__ = ["missing_slots", "shares_of", "slots_by_labels", "slots_with", "worker_of_key"]
 
 _BACKLOG_S = 5.0  # in which the backlog should be done; Dask's default too
 _SHARES_MAX = 16  # for each set of labels
@@ -25,6 +25,11 @@ def slots_by_labels(workers: Iterable[Capacity]) -> dict[Labels, int]:
         for worker in workers
         for slot in range(worker.slots)
     )
+
+
+def slots_with(labels: Labels, slots: Mapping[Labels, int]) -> int:
+    """Return how many of the slots have at least these labels."""
+    return sum(number for has, number in slots.items() if labels <= has)
 
 
 def shares_of(workers: Collection[Capacity]) -> dict[tuple[Labels, int], int]:
@@ -66,9 +71,9 @@ def missing_slots(
     """
     missing = {}
     for labels, count in waiting.items():
-        present = sum(number for has, number in slots.items() if labels <= has)
+        present = slots_with(labels, slots)
         lasting = min(count, waited.get(labels, 0)) if present else count
         wanted = min(lasting, max(present, ceil(lasting * batch_s / _BACKLOG_S)), _REQUEST_MAX)
-        if wanted:
+        if wanted > 0:
             missing[labels] = wanted
     return missing

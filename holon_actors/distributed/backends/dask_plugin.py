@@ -59,8 +59,11 @@ class Claims(SchedulerPlugin):  # type: ignore[misc]  # Dask has no types here
         session = self._sessions.get(client)
         if session is None or key in session.owners:
             return False
-        if worker and key not in self._scheduler.tasks:
+        scheduler = self._scheduler
+        if worker and key not in scheduler.tasks:
             return False  # it was cancelled
+        if worker and scheduler.workers.get(worker) not in scheduler.running:
+            return False  # an adaptive cluster may be about to close the worker
         session.owners[key] = worker
         return True
 

@@ -34,7 +34,7 @@ class SpareProcesses:
     """Starts processes as they are needed. Each runs one batch at a time."""
 
     def __init__(self) -> None:
-        self._path = [entry for entry in sys.path if isinstance(entry, str)]  # without sent modules
+        self._path = list(map(str, sys.path))  # before any module was sent
         self._lock = Lock()
         self._idle: dict[_Process, Timer] = {}
 
