@@ -29,7 +29,7 @@ __all__ = [
 
 _HOLON = os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep
 _STANDARD = os.path.dirname(os.__file__) + os.sep
-_FILES_MAX = 500  # that are read before they are needed
+_FILES_MAX = 500  # that are read at once, before they are needed
 
 
 class Source(NamedTuple):
@@ -55,11 +55,12 @@ def keep_sources(function: Any) -> None:
     if is_standard_or_holon(path):
         return
     _SCANNED[path] = source_at(path, space)
-    for module in tuple(sys.modules.values()):
+    most = len(_SOURCES) + _FILES_MAX
+    for module in reversed(tuple(sys.modules.values())):  # the last ones are the likeliest
         other = _vars(module)
         path = other.get("__file__")
         is_own = isinstance(path, str) and not is_installed(path) and not is_standard_or_holon(path)
-        if is_own and len(_SOURCES) < _FILES_MAX:
+        if is_own and len(_SOURCES) < most:
             source_at(other["__file__"], other)
 
 

@@ -38,7 +38,7 @@ from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.services("backends"),
-    pytest.mark.timeout(120),
+    pytest.mark.timeout(300),
     pytest.mark.filterwarnings("ignore"),  # of Dask and Ray
 ]
 

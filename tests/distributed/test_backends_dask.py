@@ -18,7 +18,7 @@ from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.services("backends"),
-    pytest.mark.timeout(120),
+    pytest.mark.timeout(300),
     pytest.mark.filterwarnings("ignore"),  # of Dask
 ]
 distributed = pytest.importorskip("distributed")

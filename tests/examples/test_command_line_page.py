@@ -46,7 +46,7 @@ def documented(name):
         if f"`{name}`" in commands:
             cells.append(cell)
     of_the_other = {"node": "--mesh", "serve": "--port"}.get(name)  # they share a row
-    return set(re.findall(r"`(--[a-z-]+)", " ".join(cells))) - {of_the_other}
+    return set(re.findall(r"`(--?[a-z][a-z-]*)", " ".join(cells))) - {of_the_other}
 
 
 def test_the_table_of_commands_is_grouped_like_the_help():

@@ -142,7 +142,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 _PROCESS, _PORT = "starts a process", "binds a TCP port"
 
 # These run programs such as `uname` only in the first test that needs them, or only if installed.
-_ASKING_THE_MACHINE = ("importlib._bootstrap", "platform", "benchmarks.machine")
+# The last one tries out the kernel once, on a port that it closes at once.
+_ASKING_THE_MACHINE = (
+    *("importlib._bootstrap", "platform", "benchmarks.machine"),
+    "holon_transports.zeromq._liveness",
+)
 
 # What bypasses the standard library and pyzmq. These modules are watched once they are loaded.
 _unwatched = {

@@ -469,7 +469,7 @@ class JobRunner:
         """Take in that a batch has ended its process, as if it had ended the whole worker."""
         lease = self._scheduler.leases.get(crashed.lease)
         if lease is not None:
-            cause = f"a process of worker {lease.worker.name} crashed"
+            cause = f"a process of worker {lease.worker.name} crashed ({crashed.reason:.200})"
             self._recover([lease], self._scheduler.lose_lease(crashed.lease), cause)
 
     def _check_done(self, job: RunningJob) -> None:

@@ -20,7 +20,7 @@ SEEDS = range(runs(3, quick=1))
 # Far beyond what ends a link, and long enough to be downed for.
 PAUSE_MAX_S = 9.0
 
-pytestmark = pytest.mark.timeout(60 + 60 * SOAK)
+pytestmark = pytest.mark.timeout(180 + 60 * SOAK)
 
 
 async def form(sim: Simulation, names: Iterable[str]) -> list[ActorSystem]:

@@ -212,7 +212,7 @@ def test_a_coordinator_whose_disk_fails_is_not_ready_and_ends_with_the_cause() -
 def test_a_leader_whose_actor_fails_leaves_its_jobs_to_the_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def fail_once(_runner: JobRunner) -> None:
+    def fail_once(_runner: JobRunner, **_options: bool) -> None:
         monkeypatch.undo()
         raise RuntimeError("a bug")
 
