@@ -177,7 +177,8 @@ def _of_process(*_: object) -> str | None:
 
 
 def _of_socket(one: socket.socket, address: object) -> str | None:
-    return _PORT if isinstance(address, tuple) and one.type == socket.SOCK_STREAM else None
+    is_port = isinstance(address, tuple) and one.type == socket.SOCK_STREAM
+    return _PORT if is_port and _of_process() is not None else None
 
 
 @pytest.hookimpl(tryfirst=True)
