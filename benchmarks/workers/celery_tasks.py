@@ -1,5 +1,6 @@
 """Celery on Valkey, with a pool of two processes."""
 
+import gc
 import sys
 from functools import partial
 from importlib import import_module
@@ -23,7 +24,9 @@ def measured(name: str, count: int) -> float:
             waves = slices(items, JOBS_IN_FLIGHT)
             return [each for wave in waves for each in group(map(task.s, wave))().get()]
 
-        return rate(run, count)
+        result = rate(run, count)
+        gc.collect()  # results unsubscribe when they are freed, which needs the broker
+        return result
 
 
 if __name__ == "__main__":

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.actors import message
 from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import LogLine
 
 __all__ = [
@@ -47,7 +47,7 @@ PROTOCOL = 1
 # --- between a coordinator and its workers ---
 
 
-@message(name="holon.work.Enlist")
+@plain_message(name="holon.work.Enlist")
 class Enlist:
     """A coordinator asks a worker to take its tasks. Answered with `WorkerReady`.
 
@@ -57,7 +57,7 @@ class Enlist:
     epoch: int
 
 
-@message(name="holon.work.FlowFacts")
+@plain_message(name="holon.work.FlowFacts")
 class FlowFacts:
     """The code that a worker has under the name of a flow."""
 
@@ -67,7 +67,7 @@ class FlowFacts:
     requires: list[str] | None = None
 
 
-@message(name="holon.work.WorkerReady")
+@plain_message(name="holon.work.WorkerReady")
 class WorkerReady:
     """A worker takes tasks from now on, or has other flows or slots than before."""
 
@@ -81,12 +81,12 @@ class WorkerReady:
     ahead: int = 0  # batches that may wait for each slot; 0 for one
 
 
-@message(name="holon.work.WorkerLeaving")
+@plain_message(name="holon.work.WorkerLeaving")
 class WorkerLeaving:
     """A worker finishes what it has, and takes no more."""
 
 
-@message(name="holon.work.InputPiece")
+@plain_message(name="holon.work.InputPiece")
 class InputPiece:
     """Input of tasks in a row: a list with an item for each, or a slice with an element for each.
     Of the decoded value only the part from `first` to `last` is meant.
@@ -97,7 +97,7 @@ class InputPiece:
     last: int
 
 
-@message(name="holon.work.RunBatch")
+@plain_message(name="holon.work.RunBatch")
 class RunBatch:
     """Run a flow on each of some items, or once on a slice. Answered with `BatchDone`, once or
     more, or with `BatchRefused`.
@@ -128,14 +128,14 @@ class RunBatch:
     hash_key: str | None = None
 
 
-@message(name="holon.work.RecallBatch")
+@plain_message(name="holon.work.RecallBatch")
 class RecallBatch:
     """Another worker could begin a batch now. Answered with `BatchRefused` unless it has begun."""
 
     lease: int
 
 
-@message(name="holon.work.TasksReturned")
+@plain_message(name="holon.work.TasksReturned")
 class TasksReturned:
     """The tasks of a batch from `start` on have not begun, and will not, as those before are
     slow.
@@ -146,7 +146,7 @@ class TasksReturned:
     ran_s: float
 
 
-@message(name="holon.work.BatchLogged")
+@plain_message(name="holon.work.BatchLogged")
 class BatchLogged:
     """Lines that the tasks of a batch have logged or printed."""
 
@@ -154,7 +154,7 @@ class BatchLogged:
     log: list[LogLine]
 
 
-@message(name="holon.work.SlotsChanged")
+@plain_message(name="holon.work.SlotsChanged")
 class SlotsChanged:
     """A worker's slots are not used as its batches suggest."""
 
@@ -162,14 +162,14 @@ class SlotsChanged:
     waiting: int  # batches that have no slot while they wait for other jobs or services
 
 
-@message(name="holon.work.CancelBatch")
+@plain_message(name="holon.work.CancelBatch")
 class CancelBatch:
     """Nobody needs the rest of a batch."""
 
     lease: int
 
 
-@message(name="holon.work.BatchDone")
+@plain_message(name="holon.work.BatchDone")
 class BatchDone:
     """Results of tasks in a row. The last ones of a batch come with the time that it took."""
 
@@ -186,7 +186,7 @@ class BatchDone:
     worker: str = ""  # where it ran, if the sender stands for several workers
 
 
-@message(name="holon.work.BatchCrashed")
+@plain_message(name="holon.work.BatchCrashed")
 class BatchCrashed:
     """The rest of a batch has begun and will have no results: it has ended the process that ran it,
     or the worker has given it up. The worker itself goes on.
@@ -196,7 +196,7 @@ class BatchCrashed:
     reason: str
 
 
-@message(name="holon.work.BatchRefused")
+@plain_message(name="holon.work.BatchRefused")
 class BatchRefused:
     """The worker has not begun the rest of a batch: it is full, about to end, or lacks the flow."""
 
@@ -208,7 +208,7 @@ class BatchRefused:
 # --- between a coordinator and its clients ---
 
 
-@message(name="holon.work.OpenJob")
+@plain_message(name="holon.work.OpenJob")
 class OpenJob:
     """Run a flow on much input, which follows as `AddInput`. Answered with `JobOpened` once the
     job is accepted, or with `JobEnded`.
@@ -252,7 +252,7 @@ class OpenJob:
         return f"flow {self.flow!r}: not done after {self.timeout_s} s"
 
 
-@message(name="holon.work.AddInput")
+@plain_message(name="holon.work.AddInput")
 class AddInput:
     """Input of the tasks from `start`. After `complete` there is no more."""
 
@@ -263,7 +263,7 @@ class AddInput:
     complete: bool = False
 
 
-@message(name="holon.work.JobOpened")
+@plain_message(name="holon.work.JobOpened")
 class JobOpened:
     """A job is accepted. One that is durable will be done even if this coordinator dies.
 
@@ -277,7 +277,7 @@ class JobOpened:
     is_followed: bool = False  # the results follow without a `FollowJob`
 
 
-@message(name="holon.work.JobWarning")
+@plain_message(name="holon.work.JobWarning")
 class JobWarning:
     """Something that the user of a job should know."""
 
@@ -285,14 +285,14 @@ class JobWarning:
     text: str
 
 
-@message(name="holon.work.ClientHello")
+@plain_message(name="holon.work.ClientHello")
 class ClientHello:
     """A client wants to know when this coordinator leads. Answered with `Leading` as soon as it
     does.
     """
 
 
-@message(name="holon.work.Leading")
+@plain_message(name="holon.work.Leading")
 class Leading:
     """This coordinator leads. Of several that say so the one with the highest epoch is right."""
 
@@ -300,7 +300,7 @@ class Leading:
     protocol: int = 0
 
 
-@message(name="holon.work.CoordinatorAddresses")
+@plain_message(name="holon.work.CoordinatorAddresses")
 class CoordinatorAddresses:
     """The addresses of all coordinators that hold the jobs together. A client may know only some of
     them, and each may lead one day.
@@ -309,7 +309,7 @@ class CoordinatorAddresses:
     urls: list[str]
 
 
-@message(name="holon.work.FollowJob")
+@plain_message(name="holon.work.FollowJob")
 class FollowJob:
     """Tell the sender the results of a durable job, and its end."""
 
@@ -317,7 +317,7 @@ class FollowJob:
     protocol: int = 0
 
 
-@message(name="holon.work.CancelJob")
+@plain_message(name="holon.work.CancelJob")
 class CancelJob:
     """End a job without a result."""
 
@@ -325,7 +325,7 @@ class CancelJob:
     withdrawn: bool = False  # only if it is this client's and was not accepted
 
 
-@message(name="holon.work.Results")
+@plain_message(name="holon.work.Results")
 class Results:
     """Results of some tasks of a job. `fresh` has the ranges that no earlier message had."""
 
@@ -340,7 +340,7 @@ class Results:
     slots: int = 0  # as in `JobOpened`
 
 
-@message(name="holon.work.JobEnded")
+@plain_message(name="holon.work.JobEnded")
 class JobEnded:
     """A job is done, failed or cancelled."""
 

@@ -18,7 +18,7 @@ from holon_actors.actors import message
 from holon_actors.actors.remote.large_messages import UNSPLIT_LIMITS, VALUE_LIMITS
 from holon_actors.distributed.slices import sliced
 
-__all__ = ["PART_BYTES", "Packed", "detached", "pack", "pack_parts", "size_of", "unpack"]
+__all__ = ["PART_BYTES", "Packed", "detached", "owned", "pack", "pack_parts", "size_of", "unpack"]
 
 PART_BYTES = 16 * 2**20
 
@@ -76,6 +76,21 @@ def detached(packed: Packed) -> Packed:
     return Packed(
         packed.content, [each if type(each) is bytes else bytes(each) for each in buffers]
     )
+
+
+def owned(packed: Packed) -> Packed:
+    """Return the same value, to be unpacked once and without a copy of its arrays. Nobody else may
+    have its buffers: see `sends_copies`.
+    """
+    buffers = packed.buffers
+    return Packed(packed.content, list(map(_writable, buffers))) if buffers else packed
+
+
+def _writable(buffer: Any) -> Any:
+    if type(buffer) is not memoryview:
+        return buffer
+    whole = memoryview(buffer.obj)
+    return whole.cast("B") if whole.nbytes == buffer.nbytes and not whole.readonly else buffer
 
 
 def pack_parts(items: Any) -> Iterator[tuple[Packed, int]]:

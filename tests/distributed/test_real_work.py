@@ -8,10 +8,12 @@ from collections import Counter
 from contextlib import ExitStack
 from itertools import count, takewhile
 
+import numpy as np
 import pandas as pd
 import pytest
 
-from holon_actors.distributed import CoordinatorClient
+from holon_actors import flow
+from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
 from tests.distributed import heavy_flows
 from tests.distributed.processes import Started
 from tests.support.soak import SOAK
@@ -84,3 +86,23 @@ async def test_every_result_arrives_once_and_only_the_killed_worker_counts_as_de
     ran = [line.split() for line in runs.read_text().splitlines()]
     elsewhere = Counter(number for number, pid in ran if int(pid) != victim.process.pid)
     assert set(elsewhere.values()) == {1}
+
+
+async def test_arrays_that_are_changed_in_place_change_neither_the_caller_nor_a_stored_result():
+    @flow
+    def clear(values: np.ndarray) -> np.ndarray:
+        values[0] = 0
+        return values
+
+    data = np.ones(20_000)
+    async with (
+        Coordinator(bind="tcp://127.0.0.1:0") as coordinator,
+        Worker(flows=[clear], join=[coordinator.endpoint]),
+        CoordinatorClient([coordinator.endpoint]) as client,
+    ):
+        for number, each in enumerate((coordinator, client)):
+            result = await (await each.submit(clear, data, id=f"job {number}"))
+            result[1] = 0
+            other = (client, coordinator)[number]
+            assert (await other.job(f"job {number}")).sum() == 19_999
+    assert data.all()

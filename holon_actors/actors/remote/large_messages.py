@@ -78,7 +78,7 @@ def received_limits(limits: Limits) -> Limits:
 
 
 def _part_bytes(settings: LinkSettings) -> int:
-    return min(16 * settings.packet_bytes, _PART_MAX)
+    return min(64 * settings.packet_bytes, _PART_MAX)
 
 
 def needs_parts(parcel: Parcel, settings: LinkSettings) -> bool:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.node import Node
 
-__all__ = ["RemoteRef"]
+__all__ = ["RemoteRef", "sends_copies"]
 
 
 class RemoteRef(ActorRef[Any]):
@@ -256,3 +256,9 @@ class RemoteRef(ActorRef[Any]):
         if conversation is None:
             return 0, "no link"
         return conversation.status()
+
+
+def sends_copies(sender: ActorRef[Any] | None) -> bool:
+    """Return whether the buffers in the messages of an actor belong to their recipient alone."""
+    conversation = sender._link() if type(sender) is RemoteRef else None
+    return conversation is not None and getattr(conversation.link.heard_by, "copies_frames", False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Any, get_args
 
 import click
@@ -19,6 +20,10 @@ from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
 
 __all__ = ["command"]
+
+# Objects between two garbage collections. Those of a job outlive the usual 700, and would be
+# examined again and again. No code of the user's runs in this process.
+_YOUNG_OBJECTS = 50_000
 
 
 @click.command(name="coordinator")
@@ -98,5 +103,6 @@ def command(
         address = coordinator.endpoint
         return Announcement(f"accepting jobs at {address}", {"address": address})
 
+    gc.set_threshold(_YOUNG_OBJECTS)
     with naming_key_options():
         serve(make, ServingOptions.of(options), describe, uvloop=not options["no_uvloop"])

@@ -15,6 +15,7 @@ from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, 
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
+from holon_actors.actors.remote.remote_ref import sends_copies
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.errors import CoordinatorUnreachable, JobError, JobTimeout
 from holon_actors.distributed.messages import (
@@ -31,7 +32,7 @@ from holon_actors.distributed.messages import (
     Results,
 )
 from holon_actors.distributed.nested_jobs import current_nesting, waiting_for_job
-from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.packed import Packed, owned
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import NotLeading
 from holon_actors.serving import OutcomeUnknown
@@ -348,6 +349,9 @@ class ClientActor(Actor):
                 self._on_opened(job, message)
 
     def _on_results(self, job: OpenedJob, results: Results) -> None:
+        value = results.results
+        if value is not None and value.buffers and sends_copies(self._contact.leader):
+            results = replace(results, results=owned(value))
         try:
             job.on_results(results)
         except CodecError as error:  # a submitted job goes on, for clients that can read it

@@ -4,15 +4,13 @@ replicated.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import replace
 from typing import Any
 
-from holon_actors.actors import message
 from holon_actors.distributed.coordinator.stored_jobs import StoredJob, StoredJobs, StoredResults
-from holon_actors.distributed.messages import AddInput, OpenJob, Results
-from holon_actors.distributed.packed import Packed
+from holon_actors.distributed.messages import AddInput, OpenJob
+from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import JobTrace, LogLine
-from holon_actors.distributed.scheduling import Span, Spans
 
 __all__ = [
     "Change",
@@ -28,7 +26,7 @@ __all__ = [
 ]
 
 
-@message(name="holon.work.JobAccepted")
+@plain_message(name="holon.work.JobAccepted")
 class JobAccepted:
     """A client was promised that the job will be done."""
 
@@ -37,7 +35,7 @@ class JobAccepted:
     at: float  # seconds since 1970, for people
 
 
-@message(name="holon.work.TasksBegun")
+@plain_message(name="holon.work.TasksBegun")
 class TasksBegun:
     """A worker gets tasks that may run once only."""
 
@@ -46,7 +44,7 @@ class TasksBegun:
     stop: int
 
 
-@message(name="holon.work.TasksDone")
+@plain_message(name="holon.work.TasksDone")
 class TasksDone:
     """Tasks have results."""
 
@@ -54,7 +52,7 @@ class TasksDone:
     results: StoredResults
 
 
-@message(name="holon.work.JobFinished")
+@plain_message(name="holon.work.JobFinished")
 class JobFinished:
     """A job is done, failed or cancelled. The first one counts."""
 
@@ -69,7 +67,7 @@ class JobFinished:
     logged: int = 0
 
 
-@message(name="holon.work.Change")
+@plain_message(name="holon.work.Change")
 class Change:
     """A change by the coordinator that led in an epoch. Without one that epoch begins: changes of
     earlier ones that are still on their way count no more.
@@ -79,14 +77,14 @@ class Change:
     change: Any = None
 
 
-@message(name="holon.work.JobForgotten")
+@plain_message(name="holon.work.JobForgotten")
 class JobForgotten:
     """The results of a job are not needed any more."""
 
     job: str
 
 
-@message(name="holon.work.ResultsLost")
+@plain_message(name="holon.work.ResultsLost")
 class ResultsLost:
     """A worker has lost the results of a job that it kept. Their tasks have to run again."""
 

@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -33,6 +34,8 @@ from holon_actors.util.wire_names import wire_named
 __all__ = ["Consensus", "ReplicatedStore"]
 
 GROUP = "jobs"
+
+Then = Callable[[BaseException | None], None]
 
 
 @wire_named("holon_actors.distributed.coordinator.replicated_store.Consensus")
@@ -82,7 +85,7 @@ class ReplicatedStore:
             system=system,
         )
         self._epoch = 0
-        self._tasks: dict[asyncio.Task[None], None] = {}  # in order, as simulations need
+        self._is_stopped = False
         self._closing: asyncio.Task[None] | None = None
 
     @property
@@ -96,8 +99,7 @@ class ReplicatedStore:
 
     async def stop(self) -> None:
         """Stop the member."""
-        for task in self._tasks:
-            task.cancel()
+        self._is_stopped = True
         await self.leave()
 
     def leave(self) -> asyncio.Task[None]:
@@ -119,7 +121,8 @@ class ReplicatedStore:
         await self._group.serve_forever()
 
     def _leads(self, term: int) -> bool:
-        return self._group.leader == self._own and self._group.status().term == term
+        group = self._group  # its whole status would take longer than the rest of a change
+        return group.leader == self._own and group._started_state.core.term == term
 
     async def _begin_lead(self, lead: Callable[[int | None], None]) -> None:
         """Lead, if this member was elected. The table then has all changes of earlier leaders."""
@@ -136,42 +139,40 @@ class ReplicatedStore:
                 lead(term)
             return
 
-    def commit(self, change: Any, then: Callable[[BaseException | None], None]) -> None:
+    def commit(self, change: Any, then: Then) -> None:
         """Have the group make a change."""
-        proposing = self._propose(Change(self._epoch, change), then)
-        task = self._system.loop.create_task(proposing)
-        self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
+        self._propose(Change(self._epoch, change), then)
 
-    async def _propose(self, change: Change, then: Callable[[BaseException | None], None]) -> None:
+    def _propose(self, change: Change, then: Then) -> None:
+        settled = partial(self._settled, change, then)
         try:
-            counts = await self._settled(change)
-        except ProposalTooLarge as error:
-            made = change.change
-            what = f"job of flow {made.job.flow!r}" if isinstance(made, JobAccepted) else "task"
-            text = f"{what}: {error}; pass a path or an address that all workers can read"
-            then(InputTooLarge(text))
-        except (NoLeader, OutcomeUnknown, MemberStopped) as error:
-            then(JobNotKept(str(error)))
+            self._group._calls.start_proposal(change, settled)
         except Exception as error:  # noqa: BLE001  # whatever it is, the caller has to know
-            then(error)
-        else:
-            # If the next leader has committed the change, the table here may still lack it.
-            is_kept = counts and self._leads(change.epoch)
-            then(None if is_kept else JobNotKept("another coordinator is the leader"))
+            self._system.loop.call_soon(settled, None, error)
 
-    async def _settled(self, change: Change) -> Any:
-        """Propose a change until it is known what became of it. To make one twice does no harm.
+    def _settled(self, change: Change, then: Then, counts: Any, error: Exception | None) -> None:
+        """Report what became of a change, or propose it again. To make one twice does no harm.
 
         A majority may be out of reach for longer than a proposal waits, while this member goes on
         leading. The job would then wait for a result that no worker sends again.
         """
-        while True:
-            try:
-                return await self._group.propose(change)
-            except (NoLeader, OutcomeUnknown):
-                if not self._leads(change.epoch):
-                    raise
+        if self._is_stopped:
+            return
+        if error is None:
+            # If the next leader has committed the change, the table here may still lack it.
+            is_kept = counts and self._leads(change.epoch)
+            then(None if is_kept else JobNotKept("another coordinator is the leader"))
+        elif isinstance(error, ProposalTooLarge):
+            made = change.change
+            what = f"job of flow {made.job.flow!r}" if isinstance(made, JobAccepted) else "task"
+            text = f"{what}: {error}; pass a path or an address that all workers can read"
+            then(InputTooLarge(text))
+        elif isinstance(error, NoLeader | OutcomeUnknown) and self._leads(change.epoch):
+            self._propose(change, then)
+        elif isinstance(error, NoLeader | OutcomeUnknown | MemberStopped):
+            then(JobNotKept(str(error)))
+        else:
+            then(error)
 
 
 def _name_of(url: str) -> str:

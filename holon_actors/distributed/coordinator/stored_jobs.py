@@ -14,15 +14,15 @@ from dataclasses import dataclass, field, fields, replace
 from operator import attrgetter
 from typing import Any
 
-from holon_actors.actors import message
 from holon_actors.distributed.messages import AddInput, OpenJob, Results
 from holon_actors.distributed.packed import Packed, size_of
+from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import Span, Spans
 
 __all__ = ["StoredJob", "StoredJobs", "StoredResults"]
 
-_RECENT = 1_000  # finished jobs that stay objects, as they may be read soon
+_RECENT = 250  # finished jobs that stay objects, as they may be read soon
 _ENCODED_MAX = 2**14  # bytes of results; there are few jobs with more
 
 _FOR_TASKS = ("others", "context", "code", "composition")
@@ -36,7 +36,7 @@ _OF_LINE = attrgetter("at", "level", "logger", "text", "worker")
 _Encoded = tuple[float, int, bytes]  # when it ended, the size of its results, and the job
 
 
-@message(name="holon.work.StoredResults")
+@plain_message(name="holon.work.StoredResults")
 class StoredResults:
     """Results of tasks in a row, of which the ranges in `fresh` count."""
 

@@ -61,7 +61,7 @@ class JobTasks:
     """
 
     __slots__ = (
-        *("code", "deaths", "done", "end", "is_growing", "is_queued", "is_unusual", "leases"),
+        *("code", "deaths", "done", "end", "is_growing", "is_queued", "leases"),
         *("pace_s", "piece", "plan", "retried", "suspects", "task_bytes", "waiting", "work"),
     )
 
@@ -77,7 +77,6 @@ class JobTasks:
         self.end = ENDLESS  # tasks from here on are not needed
         self.is_growing = False  # more input will come
         self.is_queued = False  # in a line
-        self.is_unusual = False  # it may take longer than other jobs of its flow
         self.leases: dict[int, Lease] = {}
         self.pace_s: float | None = None  # of a worker for one task
         self.retried = 0

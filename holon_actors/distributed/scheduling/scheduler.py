@@ -407,7 +407,8 @@ class Scheduler:
             self._resting[lease.worker.name] = until
             lease.worker.resting = True
             lease.worker.update()
-            lease.job.is_unusual = True
+            if lease.is_recalled:
+                lease.job.work.whole.note_pace(QUICK_S)  # or it would be sent ahead again
             for span in lease.left:
                 lease.job.put_back(*span, self._settings.poison_threshold)
             self._queue(lease.job)
@@ -495,7 +496,7 @@ def _weight(job: JobTasks, worker: WorkerLoad, tasks: int, may_repeat: bool) -> 
     is_safe = may_repeat and not job.retried
     pace_s = job.pace_s
     if pace_s is None:
-        if not is_safe or job.is_unusual or job.plan.partition or not worker.offer.is_current:
+        if not is_safe or job.plan.partition or not worker.offer.is_current:
             return SLOT
         pace_s = job.work.whole.pace_s
     expected_s = None if pace_s is None else tasks * (pace_s + job.task_bytes / _BYTES_PER_S)

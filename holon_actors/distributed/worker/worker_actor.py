@@ -10,6 +10,7 @@ from typing import Any
 from holon_actors.actors import Actor, ActorRef, Terminated
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import tell_always
+from holon_actors.actors.remote.remote_ref import sends_copies
 from holon_actors.distributed.kept import DropKept, KeptResults, KeptSent, SendKept
 from holon_actors.distributed.messages import (
     BatchCrashed,
@@ -22,7 +23,7 @@ from holon_actors.distributed.messages import (
     SlotsChanged,
     WorkerLeaving,
 )
-from holon_actors.distributed.packed import size_of
+from holon_actors.distributed.packed import owned, size_of
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
 from holon_actors.distributed.worker.offers import Offers
@@ -210,6 +211,9 @@ class WorkerActor(Actor):
             place = message.lease, message.start, message.start
             self._send(sender, BatchDone(*place, None, describe(error), 0.0))
             return
+        if any(piece.value.buffers for piece in message.input) and sends_copies(sender):
+            pieces = [replace(piece, value=owned(piece.value)) for piece in message.input]
+            message = replace(message, input=pieces)
         key = sender, message.lease
         answer = partial(self._answer, key, message.keep_above)
         log = TaskLog(self._capture, self._on_logged)

@@ -30,8 +30,8 @@ from tests.actors.kit import Heard
 from tests.actors.remote.kit import Account, Add, Listener
 from tests.support.soak import runs
 
-SMALL = LinkSettings(packet_bytes=4_096, window_bytes=200_000, buffer_bytes=100_000)
-PART = 16 * SMALL.packet_bytes
+SMALL = LinkSettings(packet_bytes=1_024, window_bytes=200_000, buffer_bytes=100_000)
+PART = 64 * SMALL.packet_bytes
 MIB = 2**20
 
 

@@ -22,6 +22,8 @@ class AcceptedChannel:
     finds no room, and refuses further sends until the kept frames have been sent.
     """
 
+    copies_frames = True  # received frames share no memory with the sender
+
     __slots__ = (
         "_listener",
         "active",

@@ -43,6 +43,8 @@ class DialKeys:
 class DialledChannel:
     """A connection that this node opened. `forget` is called when it is closed."""
 
+    copies_frames = True  # received frames share no memory with the sender
+
     def __init__(
         self,
         transport_context: TransportContext,

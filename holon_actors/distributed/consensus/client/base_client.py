@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Callable
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
@@ -92,8 +93,34 @@ class BaseClient:
         outcome = await self._outcome(
             self._commands.take(command), self._command_deadlines, timeout_s
         )
-        if type(outcome) not in _SPECIAL:
-            return outcome
+        return outcome if type(outcome) not in _SPECIAL else self._special_result(outcome)
+
+    def start_proposal(self, command: Any, then: Callable[[Any, Exception | None], None]) -> None:
+        """Like `propose`, but without a task. `then` gets the result or the error, unless the error
+        is raised at once.
+        """
+        timeout_s, deadlines = self._limit(None), self._command_deadlines
+        call = self._commands.take(command)
+        if timeout_s != math.inf:
+            call.ends_at = deadlines.add(call, timeout_s)
+
+        def answered(answer: asyncio.Future[Outcome]) -> None:
+            deadlines.discard(call, timeout_s)
+            if answer.cancelled():
+                call.batch.give_up(call)
+                return
+            try:
+                result = answer.result()
+                if type(result) in _SPECIAL:
+                    result = self._special_result(result)
+            except Exception as error:  # noqa: BLE001  # it is passed on
+                then(None, error)
+            else:
+                then(result, None)
+
+        call.answer.add_done_callback(answered)
+
+    def _special_result(self, outcome: Outcome) -> Any:
         if type(outcome) is Failure:
             raise CommandFailed(outcome.type_name, outcome.message)
         if type(outcome) is Refusal:

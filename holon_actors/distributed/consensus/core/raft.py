@@ -176,6 +176,11 @@ class Raft:
         """True if this member cannot keep up with the group because its disk hangs."""
         return self._state.disk_hangs
 
+    @property
+    def term(self) -> int:
+        """The current term."""
+        return self._state.term
+
     def status(self) -> CoreStatus:
         """Return the current status of this member."""
         return status_of(self._state)
