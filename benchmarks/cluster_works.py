@@ -17,6 +17,8 @@ ONE_WORKER = "holon, 1 worker"
 JOBS = "holon, one job each"
 RAY = "Ray"
 DASK = "Dask"
+CHEAPEST_PEERS = {RAY: "ray_actors", "Dramatiq": "dramatiq_tasks"}
+ALL_PEERS = {**CHEAPEST_PEERS, DASK: "dask_tasks", "Celery": "celery_tasks"}
 
 
 def _entrant(system: str, worker: str, size: int, *options: str) -> Entrant:
@@ -45,14 +47,8 @@ def _tasks(
     )
 
 
-def _cpu(name: str, title: str, factor: float, size: int) -> Work:
+def _cpu(name: str, title: str, factor: float, size: int, peers: dict[str, str]) -> Work:
     """The CPU time of all processes for one task on two workers."""
-    peers = {
-        RAY: "ray_actors",
-        DASK: "dask_tasks",
-        "Celery": "celery_tasks",
-        "Dramatiq": "dramatiq_tasks",
-    }
     workers = {OURS: "holon_cluster", **peers}
     return Work(
         name=name,
@@ -98,9 +94,9 @@ CLUSTER_WORKS = (
         dask=1_000,
         pool=2_000,
     ),
-    _cpu("cpu-jobs", "cluster: CPU time per job", 2.5, 2_000),
-    _cpu("cpu-jobs-raft", "cluster: the same, three coordinators", 1.2, 2_000),
-    _cpu("cpu-1ms", "cluster: CPU time per task of 1 ms", 2, 1_000),
+    _cpu("cpu-jobs", "cluster: CPU time per job", 2.5, 2_000, ALL_PEERS),
+    _cpu("cpu-jobs-raft", "cluster: the same, three coordinators", 1.2, 2_000, CHEAPEST_PEERS),
+    _cpu("cpu-1ms", "cluster: CPU time per task of 1 ms", 2, 1_000, ALL_PEERS),
     _alone("cluster-batch-size", "cluster: batches beside CPU-bound flows", ITEMS, 100_000, 500),
     _alone("cluster-slow-items", "cluster: slow items in an ordered map", OF_IDEAL, 100, 0.98),
     _alone("cluster-slow-last", "cluster: slow items after quick ones", OF_IDEAL, 500, 0.8),

@@ -18,7 +18,7 @@ CHUNK = 1_000  # items per task, for systems that leave batching to the user
 JOBS_IN_FLIGHT = 1_000
 EXECUTIONS_IN_FLIGHT = 10_000  # what an engine queues by default
 BUSY_S = 0.001
-REST_S = 2.0
+REST_S = 1.0
 
 
 def same(value: int) -> int:

@@ -30,5 +30,4 @@ def measured(name: str, count: int) -> float:
 
 
 if __name__ == "__main__":
-    jobs = partial(measured, "same")
-    serve({"cpu-jobs": jobs, "cpu-jobs-raft": jobs, "cpu-1ms": partial(measured, "busy")})
+    serve({"cpu-jobs": partial(measured, "same"), "cpu-1ms": partial(measured, "busy")})

@@ -48,7 +48,6 @@ if __name__ == "__main__":
             "cluster-jobs": partial(measured, _jobs),
             "cluster-1ms": partial(measured, _short_tasks),
             "cpu-jobs": partial(measured, _jobs),
-            "cpu-jobs-raft": partial(measured, _jobs),
             "cpu-1ms": partial(measured, _short_tasks),
         }
     )
