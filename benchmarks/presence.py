@@ -34,6 +34,7 @@ PACKAGES = {
 PACKAGES_OF_OPTIONS = {
     "aiohttp": ("aiohttp",),
     "fastapi": ("fastapi",),
+    "faststream": ("faststream",),
     "granian": ("granian",),
     "grpc": ("grpc",),
     "litestar": ("litestar",),

@@ -5,25 +5,47 @@ import gc
 import json
 import logging
 import os
+import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Coroutine, Mapping
+from pathlib import Path
 from typing import Any
 
 import psutil
 
 WorkFunction = Callable[[int], float]
 
+LAST_RELEASE = "938fbbad141b"
+
 
 def serve(works: Mapping[str, WorkFunction]) -> None:
     """Do the work named on the command line and print its value as one JSON line.
 
-    Logging is off for every system alike. The option `one-core` pins the process to one core.
+    Logging is off for every system alike. The option `one-core` pins the process to one core,
+    and `last-release` runs the work with that release of Holon, from the repository's history.
     """
+    if "last-release" in options():
+        sys.exit(_with_last_release())
     if "one-core" in options():
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     logging.disable(logging.CRITICAL)
     name, size = sys.argv[1], int(sys.argv[2])
     print(json.dumps({"value": works[name](size)}), flush=True)
+
+
+def _with_last_release() -> int:
+    from tests.support.last_release import unpack_release
+
+    with tempfile.TemporaryDirectory() as directory:
+        release = unpack_release(Path(directory), LAST_RELEASE)
+        if release is None:
+            sys.exit("the history of this repository does not have the last release")
+        module = f"benchmarks.workers.{Path(sys.argv[0]).stem}"
+        arguments = [each for each in sys.argv[1:] if each != "last-release"]
+        return subprocess.call(
+            [sys.executable, "-P", "-m", module, *arguments], env=release.environment
+        )
 
 
 def options() -> list[str]:

@@ -2,9 +2,9 @@
 
 kafka-flow: records per second of the consumer's CPU time, including its start and stop. The broker
 is a real one in another process, and comes from Maven: see `tests.support.services`.
-Both consumers read a full topic, double each number, write the results to another topic and commit
+All consumers read a full topic, double each number, write the results to another topic and commit
 their offsets. Holon has its defaults; the option `tuned` runs the flow inline with a higher
-concurrency, and `bare` runs the loop.
+concurrency, `bare` runs the loop, and `faststream` runs FastStream.
 """
 
 import asyncio
@@ -20,6 +20,7 @@ from benchmarks.workers._serve import on_loop, options, serve
 from holon_actors import flow
 from holon_actors.integrations.kafka import KafkaRunner
 
+CONCURRENCY = 10  # Holon's default
 TUNED_CONCURRENCY = 100
 
 
@@ -63,6 +64,23 @@ async def _with_holon(address: str, count: int) -> None:
             await asyncio.sleep(0.01)
 
 
+async def _with_faststream(address: str, count: int) -> None:
+    from faststream.kafka import KafkaBroker
+
+    broker, done = KafkaBroker(address, logger=None), []
+
+    def handle(x: int) -> int:
+        done.append(x)
+        return double(x)
+
+    settings: dict[str, Any] = {"group_id": "g", "auto_offset_reset": "earliest"}
+    broker.subscriber("in", max_workers=CONCURRENCY, **settings)(broker.publisher("out")(handle))
+    async with broker:
+        await broker.start()
+        while len(done) < count:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
 async def _bare(address: str, count: int) -> None:
     from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
@@ -94,6 +112,10 @@ async def _bare(address: str, count: int) -> None:
 async def throughput(count: int) -> float:
     """Records per second of CPU time."""
     work = _bare if "bare" in options() else _with_holon
+    if "faststream" in options():
+        import faststream.kafka  # noqa: F401  # before the clock starts
+
+        work = _with_faststream
     async with _topic(count) as address:
         began = time.process_time()
         await work(address, count)
