@@ -11,7 +11,7 @@ from holon_actors.actors import Backoff, OneForOne
 from holon_actors.integrations.consuming import consumer as consumers
 from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.message import Message
-from holon_actors.integrations.consuming.settling import WRITE_ATTEMPTS
+from holon_actors.integrations.consuming.source import BrokerRefused
 from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, double
 from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
@@ -130,7 +130,7 @@ async def test_a_drain_does_not_use_a_source_that_is_being_closed(
         await until(lambda: "close" in calls.begun)
         await consumer.drain()
         calls.gate.set()
-    assert "flush" not in calls.begun
+    assert calls.begun[-1] == "close"
 
 
 async def test_a_stop_in_the_pause_before_a_restart_closes_the_source(
@@ -157,31 +157,70 @@ async def test_a_session_that_has_failed_is_closed_once_and_before_the_pause(
         else:
             broker.new = [None]  # type: ignore[list-item]  # an error of the source's
         await until(lambda: "close" in calls.ended)
-    assert calls.begun == ["open", "close"]
+    assert calls.begun == (["open", "close"] if is_stuck else ["open", "flush", "close"])
 
 
-@pytest.mark.parametrize("failures", [1, WRITE_ATTEMPTS], ids=["in the drain", "before it"])
-def test_a_drain_does_not_wait_for_a_writer_that_has_died(
-    failures: int, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("error", [RuntimeError("no writes"), BrokerRefused("no writes")])
+def test_a_result_is_kept_for_as_long_as_the_broker_refuses_it(
+    error: Exception, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    restart_after(3600.0, monkeypatch)
-    refused = list[None]()
+    ran = list[int]()
 
     async def refuse(*_: object) -> None:
-        refused.append(None)
-        raise PermissionError("no writes")
+        raise error
 
-    @flow
-    async def same(x: int) -> int:
+    async def read(source: ScriptedSource, _: object) -> list[Message]:
+        await asyncio.sleep(1.0)
+        found, source._broker.new = source._broker.new, []
+        return found
+
+    @flow(idempotent=False)
+    async def pay(x: int) -> int:
+        ran.append(x)
         return x
 
     async def main() -> None:
-        clock = asyncio.get_running_loop().time
-        async with ScriptedConsumer(Broker(b"1"), same) as consumer:
-            await until(lambda: len(refused) >= failures)
-            began = clock()
-            await consumer.drain(60.0)
-            assert clock() - began < 10.0
+        broker = Broker(b"1")
+        async with ScriptedConsumer(broker, pay) as consumer:
+            with monkeypatch.context() as meanwhile:
+                meanwhile.setattr(ScriptedSource, "settle", refuse)
+                await asyncio.sleep(100.0)
+                assert "no writes" in str(consumer._why_unable())
+            await asyncio.sleep(2.0)
+            assert consumer._why_unable() is None
+        assert ([each.result for each in broker.settled], ran, broker.sessions) == ([b"1"], [1], 1)
 
-    monkeypatch.setattr(ScriptedSource, "settle", refuse)
+    monkeypatch.setattr(ScriptedSource, "read", read)
     run_virtual(main())
+
+
+def test_a_stop_lets_a_flow_use_all_of_its_time_limit() -> None:
+    began = asyncio.Event()
+
+    @flow
+    async def slow(x: int) -> int:
+        began.set()
+        await asyncio.sleep(599.0)
+        return x
+
+    async def main() -> None:
+        broker = Broker(b"1")
+        async with ScriptedConsumer(broker, slow, timeout=600.0):
+            await began.wait()
+        assert [each.result for each in broker.settled] == [b"1"]
+
+    run_virtual(main())
+
+
+async def test_lost_messages_are_logged_and_counted_across_sessions(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    restart_after(0.001, monkeypatch)
+    broker = Broker()
+    async with ScriptedConsumer(broker, double) as consumer:
+        assert consumer._session is not None
+        consumer._session.note_lost(7, "seven were trimmed")
+        broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: broker.sessions == 2)
+        assert 'holon_consumer_lost_total{source="source"} 7' in consumer.metrics()
+    assert "source: messages were lost: seven were trimmed" in caplog.text

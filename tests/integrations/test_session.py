@@ -223,8 +223,9 @@ async def test_a_consumer_waits_for_a_broker_that_is_away_at_the_start(
     broker = Broker(b"1")
     broker.refusal = Away("nobody listens")
     async with ScriptedConsumer(broker, double) as consumer:
-        assert consumer.ready
+        assert consumer._why_unable() == "source: the broker is unreachable: nobody listens"
         await until(lambda: broker.settled)
+        assert consumer.ready
     assert broker.sessions == 1
 
 
@@ -310,22 +311,24 @@ async def test_messages_of_a_batch_that_are_given_up_do_not_run_again(
     assert ran[12:] == [1]
 
 
-async def test_a_session_that_has_failed_begins_none_of_the_messages_that_it_had() -> None:
+async def test_a_session_that_has_failed_finishes_what_runs_and_begins_nothing_more() -> None:
     ran: list[int] = []
+    gate = asyncio.Event()
 
     @flow
     async def hang(x: int) -> None:
         ran.append(x)
-        if x == 1:
-            await asyncio.Event().wait()
+        await gate.wait()
 
     broker = Broker(b"1", b"2", b"3")
-    async with ScriptedConsumer(broker, hang, concurrency=1):
+    async with ScriptedConsumer(broker, hang, concurrency=1) as consumer:
         await until(lambda: ran)
         broker.new = [None]  # type: ignore[list-item]  # an error of the source's
+        await until(lambda: consumer._why_unable())
+        gate.set()
         await until(lambda: broker.sessions == 2)
         broker.new = [Message("s", "4", b"4", None)]
-        await until(lambda: broker.settled)
+        await until(lambda: len(broker.settled) == 2)
     assert ran == [1, 4]
 
 

@@ -25,6 +25,7 @@ from holon_actors.util.wire_names import wire_named
 __all__ = ["Consumer", "ConsumerStuck"]
 
 CLOSE_S = 30.0
+SILENT_S = 15.0  # without a response, after which a consumer is not ready; three idle requests
 _RESTARTS = OneForOne(max_restarts=1_000, window=3600.0, backoff=Backoff(initial=1.0, max=30.0))
 
 
@@ -52,6 +53,7 @@ class Consumer(FlowServing):
         self._keeper: ActorRef[Any] | None = None
         self._opened: asyncio.Future[None] | None = None  # what `start` waits for
         self._has_drained = False
+        self._failure: str | None = None  # of the last session
         self._silent_since = 0.0  # the start, or the last answer to an earlier session
         self.counts = {"done": 0, "failed": 0, "dead": 0}
 
@@ -100,6 +102,7 @@ class Consumer(FlowServing):
     def _new_session(self) -> Session:
         assert self._server is not None
         self._silent_since = self._last_answer()
+        lost = self.lost
         self._session = Session(
             self._make_source(),
             self._server,
@@ -108,7 +111,26 @@ class Consumer(FlowServing):
             clock=asyncio.get_running_loop().time,
             rng=random.Random(),  # noqa: S311  # for pauses
         )
+        self._session.lost = lost
+        if self._failure is not None:
+            self._session.note_problem("read", self._failure)
         return self._session
+
+    @property
+    def lost(self) -> int:
+        """The number of messages that the broker deleted before the group had processed them."""
+        return 0 if self._session is None else self._session.lost
+
+    def _why_unable(self) -> str | None:
+        """Return why the consumer cannot read messages or write results at the moment."""
+        session = self._session
+        if session is None:
+            return "starting"
+        now, reason = self._engine.system.loop.time(), session.problem
+        is_watched = session.source.last_answer is not None and now >= session.pauses_until
+        if reason is None and is_watched and (silent_s := now - self._last_answer()) > SILENT_S:
+            reason = f"the broker has not responded for {silent_s:.0f} s"
+        return None if reason is None else f"{session.source.name}: {reason}"
 
     @property
     def last_progress(self) -> float | None:
@@ -122,20 +144,30 @@ class Consumer(FlowServing):
         """
         return None if self._session is None else self._session.source.lag
 
-    async def drain(self, timeout: float = DRAIN_S) -> int:
-        """Stop reading, and wait up to `timeout` seconds for the messages in flight. Returns the
-        number of messages that were abandoned; the broker redelivers them.
+    async def run(self, drain_timeout: float | None = None) -> int:
+        """Start, consume until SIGTERM or Ctrl-C, then drain and stop. Returns the result of
+        `drain`. A second signal interrupts the drain.
+        """
+        return await super().run(self._drain_s(drain_timeout))
+
+    def _drain_s(self, given: float | None) -> float:
+        return max(DRAIN_S, self._settings.grace_s) if given is None else given
+
+    async def drain(self, timeout: float | None = None) -> int:
+        """Stop reading, and wait up to `timeout` seconds for the messages in flight: by default the
+        flow's time limit plus 5 seconds, and at least 30. Returns the number of messages that were
+        abandoned; the broker redelivers them.
         """
         self._is_leaving = True
         try:
-            return 0 if self._session is None else await self._session.drain(timeout)
+            return 0 if self._session is None else await self._session.drain(self._drain_s(timeout))
         finally:
             self._has_drained = True
 
     async def stop(self) -> None:
         """Drain, and leave the consumer group. After an earlier drain, this does not wait again."""
         try:
-            await self.drain(0.0 if self._has_drained else DRAIN_S)
+            await self.drain(0.0 if self._has_drained else None)
         finally:
             keeper, self._keeper = self._keeper, None
             if self._opened is not None and not self._opened.done():
@@ -208,7 +240,7 @@ class SessionActor(Actor):
         await self._fail(error)
 
     async def _on_stuck(self, task: asyncio.Task[None]) -> None:
-        if self._consumer.ready and not task.cancelled():
+        if not self._consumer._is_leaving and not task.cancelled():
             text = f"{self._session.source.name}: no progress for {liveness.STUCK_S:g} s"
             await self._fail(task.exception() or ConsumerStuck(text))
 
@@ -216,6 +248,8 @@ class SessionActor(Actor):
         """End the session first. `stopped` comes only after the pause before the restart, and an
         open session keeps its partitions and entries from other members. A drain may still use it.
         """
+        reason = self._consumer._failure = f"{type(error).__name__}: {error}"
+        self._session.note_problem("read", reason)
         try:
             if not self._consumer._is_leaving:
                 await self.stopped()

@@ -60,6 +60,9 @@ async def wait_until_stuck(session: Session, clock: Callable[[], float]) -> None
 
     while True:
         await asyncio.sleep(LOOK_S)
+        if clock() < session.pauses_until:
+            stall.note_away(clock())
+            continue
         before_s = stalled_s()
         if before_s < min(PROBE_AFTER_S, STUCK_S):
             continue

@@ -58,3 +58,4 @@ class Settled:
     reason: str | None = None  # of a dead letter
     written: bool = False  # a source may be interrupted between two steps
     stack: str = ""  # of the error that `reason` names
+    is_deferred: bool = False  # `settle` has only kept it: the source counts it once it is written

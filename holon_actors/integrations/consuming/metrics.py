@@ -25,8 +25,14 @@ SILENT = Metric(
     SOURCE,
     largest=True,
 )
+LOST = Metric(
+    "holon_consumer_lost_total",
+    "counter",
+    "Messages that the broker deleted before the group had processed them.",
+    SOURCE,
+)
 
-METRICS = (MESSAGES, UNDER_WAY, LAG, SILENT)
+METRICS = (MESSAGES, UNDER_WAY, LAG, SILENT, LOST)
 
 
 def read_consumer(
@@ -39,4 +45,5 @@ def read_consumer(
     readings.add(UNDER_WAY, session.intake.under_way, source.name)
     if source.lag is not None:
         readings.add(LAG, source.lag, source.name)
+    readings.add(LOST, session.lost, source.name)
     readings.add(SILENT, silent_s, source.name)

@@ -18,8 +18,8 @@ from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.intake import Intake
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.settings import ConsumerSettings
-from holon_actors.integrations.consuming.settling import AWAY_S, Outbox, away_s, log_away
-from holon_actors.integrations.consuming.source import Source
+from holon_actors.integrations.consuming.settling import AWAY_S, Outbox, away_s, log_failure
+from holon_actors.integrations.consuming.source import BrokerRefused, Source
 from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
 from holon_actors.util.random_source import RandomSource
 
@@ -28,6 +28,8 @@ __all__ = ["Session"]
 # Attempts of which nobody knows the end. From the third one on a message runs alone, and one such
 # end proves little: whoever restarts processes quickly hits good messages, too.
 LOST_MAX = 5
+REFUSED_S = 10.0  # after a refusal, in which a session does not count as stuck
+FLUSH_S = 5.0  # for the last acknowledgements
 UNSETTLED_MAX = 2_000  # messages that are done, and wait for the broker
 
 _logger = logging.getLogger("holon_actors")
@@ -53,6 +55,9 @@ class Session:
         self.last_turn = clock()  # when a poll has last ended, also one in vain
         self.last_read = clock()  # when one has last succeeded, with or without messages
         self.last_message = clock()
+        self.lost = 0  # messages that the broker has deleted before the group had processed them
+        self.pauses_until = 0.0  # so long the source expects no progress, as in a rebalance
+        self._problems: dict[Hashable, str] = {"read": "connecting to the broker"}
         self._server = server
         self._settings = settings
         self._counts = counts
@@ -62,7 +67,7 @@ class Session:
         self._running: dict[Message, Any] = {}  # with what can be cancelled, once they have begun
         self._given_up: set[Message] = set()
         self._changed = asyncio.Event()  # set whenever something has ended
-        self._outbox = Outbox(source, counts, rng, self._changed.set)
+        self.outbox = Outbox(source, counts, rng, self._changed.set)
         self._error: BaseException | None = None  # of a task that works on a message
         self._is_pumping = False
         self._is_draining = False
@@ -77,18 +82,24 @@ class Session:
         Raises whatever is no outage of the broker.
         """
         loop = asyncio.get_running_loop()
-        await self._patiently(partial(self.source.open, self), opened)
+        await self._patiently(partial(self.source.open, self), "read", opened)
         opened()
         if self._is_draining:
             return
-        self._writer = loop.create_task(self._outbox.run())
+        self._writer = loop.create_task(self.outbox.run())
         self._reader = loop.create_task(self._read())
         tasks = self._reader, self._writer
-        for task in (await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED))[0]:
-            if not task.cancelled():
-                task.result()
-        if self._error is not None:
-            raise self._error
+        try:
+            for task in (await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED))[0]:
+                if not task.cancelled():
+                    task.result()
+            if self._error is not None:
+                raise self._error
+        except Exception as error:
+            self.note_problem("session", f"{type(error).__name__}: {error}")
+            if not self._is_draining:  # the flows in flight are not the cause
+                await self._finish(self._settings.grace_s)
+            raise
 
     async def drain(self, timeout: float) -> int:
         """Read no more, and wait for what is under way. Returns how many messages had to be given
@@ -97,10 +108,13 @@ class Session:
         self._is_draining = True
         if self._reader is None or self._is_closed:
             return 0
+        return await self._finish(timeout)
+
+    async def _finish(self, timeout: float) -> int:
         await end_tasks(self._reader)
         left = await self.release(None, timeout)
         if not self._is_closed:  # else the source would connect again
-            await self._within(AWAY_S, self.source.flush())
+            await self._within(FLUSH_S, self.source.flush())
         return left
 
     async def close(self) -> None:
@@ -125,27 +139,56 @@ class Session:
     @property
     def is_starved(self) -> bool:
         """Whether there is nothing to do here, though messages wait at the broker."""
-        is_idle = not (self._running or self._outbox or self.intake.under_way)
+        is_idle = not (self._running or self.outbox or self.intake.under_way)
         return bool(self.source.lag) and is_idle
+
+    # --- what a source reports ---
+
+    def note_lost(self, count: int, what: str) -> None:
+        """Log and count messages that the broker has deleted before the group had processed them.
+        `count` is 0 if the number is unknown, which counts as one.
+        """
+        self.lost += max(1, count)
+        _logger.warning("%s: messages were lost: %s", self.source.name, what)
+
+    def note_problem(self, subject: Hashable, reason: str | None) -> None:
+        """Make the consumer not ready, until this is called with the same subject and None."""
+        if reason is None:
+            self._problems.pop(subject, None)
+        else:
+            self._problems[subject] = reason
+
+    @property
+    def problem(self) -> str | None:
+        """Why messages cannot be read or results cannot be written at the moment, or None."""
+        return next(iter(self._problems.values()), self.outbox.problem)
 
     # --- reading ---
 
     async def _patiently(
-        self, attempt: Callable[[], Awaitable[T]], failed: Callable[[], None] = lambda: None
+        self,
+        attempt: Callable[[], Awaitable[T]],
+        subject: Hashable,
+        failed: Callable[[], None] = lambda: None,
     ) -> T:
-        """Await something again and again while the broker is away."""
+        """Await something again and again while the broker is away or refuses it."""
         while True:
             try:
-                return await attempt()
-            except self.source.away as error:
-                log_away(self.source, error)
+                found = await attempt()
+            except (BrokerRefused, *self.source.away) as error:
+                self.note_problem(subject, log_failure(self.source, error))
+                if isinstance(error, BrokerRefused):  # a new session would be refused, too
+                    self.pauses_until = max(self.pauses_until, self._clock() + REFUSED_S)
                 self.last_turn = self._clock()
                 failed()
                 await asyncio.sleep(away_s(self._rng))
+            else:
+                self.note_problem(subject, None)
+                return found
 
     async def _read(self) -> None:
         while True:
-            await self._patiently(self._read_once)
+            await self._patiently(self._read_once, "read")
 
     async def _read_once(self) -> None:
         messages = await self.source.read(self)
@@ -158,12 +201,12 @@ class Session:
     @property
     def has_room(self) -> bool:
         """Whether more messages may be read. If the broker takes no results, there is none."""
-        return len(self._outbox) < UNSETTLED_MAX
+        return len(self.outbox) < UNSETTLED_MAX
 
     @property
     def is_busy(self) -> bool:
         """Whether messages run, or wait to be settled."""
-        return len(self._running) > len(self.intake.resting) or bool(self._outbox)
+        return len(self._running) > len(self.intake.resting) or bool(self.outbox)
 
     async def wait_for_change(self, seconds: float) -> None:
         """Wait until a message has ended, for so long at most."""
@@ -324,7 +367,11 @@ class Session:
         await asyncio.sleep(pause_s(message.attempts, self._rng))
         self.intake.rest(message, rests=False)
         if disposition.counts:
-            if not await self._patiently(partial(self.source.begin_again, message)):
+            try:
+                is_ours = await self._patiently(partial(self.source.begin_again, message), message)
+            finally:
+                self.note_problem(message, None)
+            if not is_ours:
                 self._forget(message)
                 return
             message.attempts += 1
@@ -337,7 +384,7 @@ class Session:
     def _settle(self, settled: Settled) -> None:
         message = settled.message
         self._running.pop(message, None)
-        self._outbox.put(settled)
+        self.outbox.put(settled)
         self.intake.end(message)
         self._changed.set()
         self._begin_next()
@@ -363,10 +410,10 @@ class Session:
                 self._give_up(message)
 
         def left() -> list[Message]:
-            return [each for each in (*self._running, *self._outbox) if _is_of(each, sources)]
+            return [each for each in (*self._running, *self.outbox) if _is_of(each, sources)]
 
         ends = self._clock() + timeout
-        while left() and not self._outbox.has_ended and (rest_s := ends - self._clock()) > 0:
+        while left() and not self.outbox.has_ended and (rest_s := ends - self._clock()) > 0:
             await self.wait_for_change(rest_s)
         given_up = [message for message in tuple(self._running) if _is_of(message, sources)]
         for message in given_up:

@@ -22,6 +22,8 @@ from holon_actors.typed_values.units import parse_duration
 
 __all__ = ["ConsumerSettings", "FormatName", "warn_of_own_letters"]
 
+WRITE_S = 5.0  # for the result of a flow that has used all of its time
+GRACE_MAX_S = 86_400.0
 OVERHEAD = 100  # bytes of a message, and of each header, at most
 FormatName = Literal["json", "msgpack", "bytes"]
 _FORMATS = {"json": JSON, "msgpack": MSGPACK, "bytes": BYTES}
@@ -88,6 +90,11 @@ class ConsumerSettings:
             halts=halts,
             message_max=message_max,
         )
+
+    @property
+    def grace_s(self) -> float:
+        """The time in which a flow that has just started finishes, and its result is written."""
+        return min(self.timeout + WRITE_S, GRACE_MAX_S)
 
     def call_of(self, message: Message) -> Call:
         """Return the call of the flow for a message. Raises whatever is wrong with that."""

@@ -5,18 +5,28 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 
+from holon_actors.errors import HolonError
 from holon_actors.integrations.consuming.message import Message, Settled
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.session import Session
 
-__all__ = ["Source"]
+__all__ = ["BrokerRefused", "Source"]
+
+
+@wire_named("holon_actors.integrations.consuming.source.BrokerRefused")
+class BrokerRefused(HolonError):
+    """The broker responds, but rejects a request for now: it is full, or a permission is missing.
+    The consumer retries, and gives the message as its reason for not being ready.
+    """
 
 
 class Source(Protocol):
     """One connection to a broker, as a member of a group.
 
-    Errors of the kinds in `away` say that the broker cannot be reached at the moment.
+    Errors of the kinds in `away` say that the broker cannot be reached at the moment. The session
+    waits and retries after those, and after `BrokerRefused`.
     """
 
     name: str  # of the topic or stream, for logs
@@ -40,7 +50,9 @@ class Source(Protocol):
         """Return why the broker would not take the dead letter of a message, or None."""
 
     async def settle(self, done: Sequence[Settled]) -> None:
-        """Write what messages have left, and only then say that they are done."""
+        """Write what messages have left, and only then say that they are done. After any
+        error this is called again with the same messages, without a time limit.
+        """
 
     async def flush(self) -> None:
         """Tell the broker of all that is done, before the end."""
