@@ -131,6 +131,11 @@ class MeshNode(FlowHost):
         has_key = self.system.security is not None
         return NodeAddress(with_peer(self.endpoint, self.system.name) if has_key else self.endpoint)
 
+    def _why_unable(self) -> str | None:
+        ask = getattr(self._discovery, "why_not_announced", None)  # a discovery need not have it
+        reason: str | None = None if ask is None else ask(self._address)
+        return reason
+
     # --- life ---
 
     async def start(self) -> None:
@@ -202,17 +207,19 @@ class MeshNode(FlowHost):
 
     def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:
         gone = tuple((served.name, served.version) for served in removed)
-        self._tell(Offers(self.name, self.instance, self.ready, tuple(map(offer_of, added)), gone))
+        self._tell(
+            Offers(self.name, self.instance, self._is_serving, tuple(map(offer_of, added)), gone)
+        )
 
     def offers(self) -> Offers:
         """Return everything that the node currently offers, in the form that routers receive."""
         offers = tuple(map(offer_of, self._catalog))
-        return Offers(self.name, self.instance, self.ready, offers, complete=True)
+        return Offers(self.name, self.instance, self._is_serving, offers, complete=True)
 
     def _tell(self, change: Offers | None = None) -> None:
         """Tell routers of a change; without one, that the node is ready or not."""
         if self._actor is not None:
-            change = change or Offers(self.name, self.instance, self.ready)
+            change = change or Offers(self.name, self.instance, self._is_serving)
             self._actor.tell(Changed(change))
 
     # --- the mesh, as this node sees it ---
@@ -227,7 +234,7 @@ class MeshNode(FlowHost):
             return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(calling, loop))
         own = service.removeprefix(f"{self.name}/")
         # Routers send nothing to a node that drains, and flows under way have to end.
-        stays = not self.ready and _node_of_flow() is self and own in self._catalog.names
+        stays = not self._is_serving and _node_of_flow() is self and own in self._catalog.names
         if self._router is not None and not stays:
             return await without_slot(self._router.call(service, data, **options))
         if self._server is None or own not in self._catalog.names:
@@ -298,7 +305,7 @@ class MeshNode(FlowHost):
             "node": self.name,
             "instance": self.instance,
             "address": self.endpoint,
-            "ready": self.ready,
+            "ready": self._is_serving,
             "flows": [described_flow(served, self.statistics) for served in self._catalog],
             "services": services,
         }

@@ -40,7 +40,7 @@ class Node(Protocol):
     """What the actor needs of its node."""
 
     @property
-    def ready(self) -> bool:
+    def _is_serving(self) -> bool:
         """True until the node begins to drain."""
         ...
 
@@ -93,7 +93,7 @@ class NodeActor(Actor):
             case Describe(schemas=schemas):
                 return self._describe_with_schemas() if schemas else self._node.describe()
             case CheckHealth():
-                return Answered((Code.OK if self._node.ready else Code.DRAINING).value)
+                return Answered((Code.OK if self._node._is_serving else Code.DRAINING).value)
             case CancelCall(number=number):
                 task = self._calls.get((sender, number))
                 if task is not None:

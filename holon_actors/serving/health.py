@@ -1,7 +1,9 @@
 """A small HTTP server for orchestrators: `/healthz`, `/readyz` and `/metrics`.
 
 The server runs in a thread and therefore answers while the event loop is blocked. `/healthz`
-schedules a callback on the loop, and returns 503 if the callback has not run within a second.
+schedules a callback on the loop, and returns 503 if the callback has not run within a second, or
+while the server is starting. `/readyz` returns 503, with the reason, while the server cannot do its
+work.
 """
 
 from __future__ import annotations
@@ -15,6 +17,8 @@ from socketserver import TCPServer
 from typing import Any
 
 from holon_transports import EndpointInUse
+
+from holon_actors.serving.lifecycle import STARTING
 
 __all__ = ["HealthServer"]
 
@@ -42,11 +46,11 @@ class HealthServer:
         self,
         port: int,
         *,
-        ready: Callable[[], bool],
+        why_not_ready: Callable[[], str | None],
         metrics: Callable[[], str | Awaitable[str]],
         host: str = "127.0.0.1",
     ) -> None:
-        self._ready = ready
+        self._why_not_ready = why_not_ready
         self._metrics = metrics
         self._loop = asyncio.get_running_loop()
         self._asking: set[asyncio.Future[Any]] = set()  # the loop holds tasks only weakly
@@ -89,14 +93,17 @@ class HealthServer:
     def _answer(self, path: str) -> tuple[int, str, str]:
         if path not in ("/healthz", "/readyz", "/metrics"):
             return 404, _PLAIN, "not found; available: /healthz, /readyz and /metrics\n"
-        found = self._on_loop(self._metrics if path == "/metrics" else self._ready)
+        found = self._on_loop(self._metrics if path == "/metrics" else self._reason)
         if found is None:
             return 503, _PLAIN, f"the event loop has been blocked for {TURN_S:g} s\n"
         if path == "/metrics":
             return 200, _METRICS, str(found)
-        if path == "/readyz" and not found:
-            return 503, _PLAIN, "draining\n"
+        if found == STARTING or (found and path == "/readyz"):
+            return 503, _PLAIN, f"{found}\n"
         return 200, _PLAIN, "ok\n"
+
+    def _reason(self) -> str:
+        return " ".join((self._why_not_ready() or "").splitlines())
 
     def _on_loop(self, ask: Callable[[], Any]) -> Any:
         """Call `ask` in a turn of the event loop. None: there was no turn."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn, Self
@@ -28,7 +28,9 @@ if TYPE_CHECKING:
     from holon_transports.security import Curve
 
 __all__ = [
+    "DRAINING",
     "DRAIN_S",
+    "STARTING",
     "FlowHost",
     "FlowServing",
     "Lifecycle",
@@ -42,6 +44,8 @@ __all__ = [
 DRAIN_S = 30.0
 MAX_CONCURRENCY = 200
 QUEUE_SIZE = 200
+STARTING = "starting"
+DRAINING = "draining"
 
 
 def default_engine() -> Engine:
@@ -144,7 +148,17 @@ class SystemUser:
 
 
 class Lifecycle(Startable):
-    """A server that runs until it is stopped. Adds `drain` and `run`."""
+    """A server that runs until it is stopped. Adds `ready`, `drain` and `run`."""
+
+    @property
+    def ready(self) -> bool:
+        """True while the server can do its work. Otherwise `why_not_ready` has the reason."""
+        return self.why_not_ready is None
+
+    @property
+    def why_not_ready(self) -> str | None:
+        """Why the server cannot do its work, as `/readyz` reports it, or None if it can."""
+        raise NotImplementedError
 
     @property
     def systems(self) -> tuple[ActorSystem, ...]:
@@ -198,6 +212,8 @@ class FlowServing(Lifecycle):
     _started_engine = False
     _is_leaving = False  # a drain has begun, and calls may be taken still
     _draining: asyncio.Lock | None = None
+    # Returns why another server of this process is not ready yet. After None, it stays None.
+    _waits_for: Callable[[], str | None] | None = None
 
     async def _start_engine(self, flows: Iterable[Flow[Any, Any]]) -> None:
         """Start the engine unless it runs, and open the resources of the flows."""
@@ -226,9 +242,22 @@ class FlowServing(Lifecycle):
         self._draining = None
 
     @property
-    def ready(self) -> bool:
+    def _is_serving(self) -> bool:
         """True once the server has started, until a drain starts."""
         return self._server is not None and not self._is_leaving and self._server.ready
+
+    @property
+    def why_not_ready(self) -> str | None:
+        """Why the server cannot do its work, as `/readyz` reports it, or None if it can."""
+        if not self._is_serving:
+            return STARTING if self._server is None and not self._is_leaving else DRAINING
+        return self._why_unable() or (None if self._waits_for is None else self._waits_for())
+
+    def _why_unable(self) -> str | None:
+        """Return what keeps a server that has started from its work, such as a broker that is
+        unreachable. Does no I/O. The text is shown without authentication, so it has no secrets.
+        """
+        return None
 
     @property
     def systems(self) -> tuple[ActorSystem, ...]:

@@ -21,9 +21,9 @@ class Server:
     """A health server, and what it is about."""
 
     def __init__(self, host: str = "127.0.0.1") -> None:
-        self.ready = True
+        self.reason: str | None = None
         self.health = HealthServer(
-            0, host=host, ready=lambda: self.ready, metrics=lambda: "counts 1\n"
+            0, host=host, why_not_ready=lambda: self.reason, metrics=lambda: "counts 1\n"
         )
 
     async def get(self, path: str) -> tuple[int, str]:
@@ -44,9 +44,20 @@ async def server() -> AsyncIterator[Server]:
     started.health.close()
 
 
+async def test_a_server_that_cannot_work_is_alive_and_says_why(server: Server) -> None:
+    server.reason = "the broker\nis unreachable"
+    assert await server.get("/readyz") == (503, "the broker is unreachable\n")
+    assert await server.get("/healthz") == (200, "ok\n")
+
+
+async def test_a_startup_probe_fails_until_the_server_has_started(server: Server) -> None:
+    server.reason = "starting"
+    assert await server.get("/healthz") == await server.get("/readyz") == (503, "starting\n")
+
+
 async def test_a_server_that_drains_is_alive_and_not_ready(server: Server) -> None:
     assert await server.get("/readyz") == (200, "ok\n")
-    server.ready = False
+    server.reason = "draining"
     assert await server.get("/readyz") == (503, "draining\n")
     assert await server.get("/healthz") == (200, "ok\n")
     assert await server.get("/metrics?name=x") == (200, "counts 1\n")
@@ -70,7 +81,7 @@ async def test_health_may_be_told_at_an_ipv6_address() -> None:
     assert await server.get("/healthz") == (200, "ok\n")
     port = int(server.health.url.rpartition(":")[2])
     with pytest.raises(EndpointInUse, match=rf"http://\[::1\]:{port}"):
-        HealthServer(port, host="::1", ready=bool, metrics=str)
+        HealthServer(port, host="::1", why_not_ready=str, metrics=str)
     server.health.close()
 
 

@@ -6,12 +6,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import click
 
-from holon_actors.actors.admin import LoopBlocked
+from holon_actors.actors.admin import ListActors, LoopBlocked
 from holon_actors.cli.attach.connection import Access, Attached, attached
 from holon_actors.cli.attach.errors import NodeNotReached
 from holon_actors.cli.attach.targets import AttachTarget, find_target
@@ -20,6 +20,7 @@ from holon_actors.errors import HolonError
 __all__ = ["FollowedSystem", "followed"]
 
 _PAUSE_S = 1.0
+_SMALL_REQUEST = ListActors("/system", "path", 0, 1, 1)
 
 
 class FollowedSystem:
@@ -38,6 +39,18 @@ class FollowedSystem:
     def blocked(self) -> LoopBlocked | None:
         """What blocks the event loop of the system, if the last answer came from outside of it."""
         return None if self._system is None else self._system.blocked
+
+    @property
+    def why_unreachable(self) -> str | None:
+        """Why there is no connection, or None. A loss is noticed only by a request."""
+        return None if self._system is not None else str(self._reason)
+
+    async def check_regularly(self) -> None:
+        """Send small requests until cancelled, so that a loss is noticed without other ones."""
+        while True:
+            await asyncio.sleep(_PAUSE_S)
+            with suppress(HolonError):
+                await self.ask(_SMALL_REQUEST)
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
         """Send a request and return the answer. Raises the errors of `Attached.ask`, and
@@ -91,16 +104,20 @@ class FollowedSystem:
 
 
 @asynccontextmanager
-async def followed(endpoint: str | None, access: Access) -> AsyncIterator[FollowedSystem]:
-    """Follow a system for as long as the block runs. Raises the errors of `find_target`, and
-    `NodeNotReached`.
+async def followed(
+    endpoint: str | None, access: Access, *, checks: bool = False
+) -> AsyncIterator[FollowedSystem]:
+    """Follow a system for as long as the block runs. With `checks`, `why_unreachable` stays up to
+    date. Raises the errors of `find_target`, and `NodeNotReached`.
     """
     system = FollowedSystem(find_target(endpoint), access)
     # The connection is opened and closed by one task, as it has tasks of its own.
     keeping = asyncio.create_task(system.keep())
+    tasks = [keeping, asyncio.create_task(system.check_regularly())] if checks else [keeping]
     try:
         await system.wait_connected(keeping)
         yield system
     finally:
-        keeping.cancel()
-        await asyncio.wait((keeping,))
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)

@@ -80,7 +80,7 @@ def command(
         from holon_actors.viz.dashboard import Dashboard  # noqa: PLC0415  # as above
 
         nonlocal label
-        async with followed(given.endpoint, access) as system:
+        async with followed(given.endpoint, access, checks=serving["health"] is not None) as system:
             label = system.label
             async with Dashboard(system, port=port, tokens=allowed) as dashboard:
                 yield dashboard

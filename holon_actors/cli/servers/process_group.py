@@ -25,7 +25,7 @@ from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.cli.servers.process_metrics import ProcessMetrics
 from holon_actors.cli.servers.process_ports import Address, Distributor, bound, reserved
 from holon_actors.serving import MemoryStore
-from holon_actors.serving.lifecycle import Startable
+from holon_actors.serving.lifecycle import DRAINING, STARTING, Startable
 from holon_actors.serving.shield import whole
 from holon_actors.util.backoff import backoff_s
 
@@ -77,15 +77,20 @@ class ProcessGroup(Startable):
         self._distributor: Distributor | None = None
         self._metrics = ProcessMetrics()
         self._store = MemoryStore(asyncio.get_running_loop().time)
+        self._has_started = False
         self._is_leaving = False
         self._failures = [0] * count  # in a row, by slot
         self.ports = {"http": 0, "grpc": 0}
         self.flows: list[str] = []
 
     @property
-    def ready(self) -> bool:
-        """True while a process takes calls."""
-        return not self._is_leaving and any(self._slots)
+    def why_not_ready(self) -> str | None:
+        """None while a process takes calls, or else the reason."""
+        if self._is_leaving:
+            return DRAINING
+        if not self._has_started:
+            return STARTING
+        return None if any(self._slots) else "all processes have ended, and are being replaced"
 
     @property
     def pids(self) -> list[int]:
@@ -107,6 +112,7 @@ class ProcessGroup(Startable):
         loop = asyncio.get_running_loop()
         signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(self._on_hangup))
         self._spawn(self._read_metrics_regularly())
+        self._has_started = True
 
     def _listen(self) -> None:
         for protocol, open_port in (("http", bound), ("grpc", reserved)):

@@ -11,7 +11,7 @@ from holon_actors.actors import ActorSystem
 from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
 from holon_actors.serving import FlowStatistics
-from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle
+from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, Lifecycle
 from holon_actors.serving.metrics import readings_of
 from holon_actors.telemetry.metric_values import Readings
 
@@ -22,7 +22,7 @@ class ProtocolServer(AbstractAsyncContextManager[Any], Protocol):
     """A server of one protocol."""
 
     @property
-    def ready(self) -> bool: ...
+    def why_not_ready(self) -> str | None: ...
 
     @property
     def statistics(self) -> Mapping[str, FlowStatistics]: ...
@@ -41,6 +41,12 @@ class ServerGroup(Lifecycle):
         self._by_protocol = servers
         self._servers = tuple(servers.values())
         self._stack = AsyncExitStack()
+        node = next((each for each in self._servers if isinstance(each, MeshNode)), None)
+        self._awaited_node = node
+        self._beside_node = tuple(each for each in self._servers if each is not node)
+        for server in self._beside_node:
+            if node is not None and isinstance(server, FlowServing):
+                server._waits_for = self._why_node_not_ready_yet
 
     @property
     def addresses(self) -> dict[str, str]:
@@ -53,9 +59,19 @@ class ServerGroup(Lifecycle):
         return next((each.instance for each in self._servers if isinstance(each, MeshNode)), None)
 
     @property
-    def ready(self) -> bool:
-        """True while all servers take calls."""
-        return all(server.ready for server in self._servers)
+    def why_not_ready(self) -> str | None:
+        """The reason of the first server that is not ready, or None."""
+        servers = self._beside_node or self._servers
+        return next(filter(None, (server.why_not_ready for server in servers)), None)
+
+    def _why_node_not_ready_yet(self) -> str | None:
+        """The other servers wait for the first registration of the mesh node only. Else an outage
+        of the discovery would take all replicas away from their load balancer.
+        """
+        reason = None if self._awaited_node is None else self._awaited_node.why_not_ready
+        if reason is None:
+            self._awaited_node = None
+        return reason
 
     @property
     def systems(self) -> tuple[ActorSystem, ...]:

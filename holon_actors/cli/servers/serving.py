@@ -22,6 +22,7 @@ from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options.configuration import config_option, option
 from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
 from holon_actors.serving.health import HealthServer
+from holon_actors.serving.lifecycle import STARTING
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -79,7 +80,7 @@ class Server(Protocol):
     """The methods of a server that `serve` uses."""
 
     @property
-    def ready(self) -> bool: ...
+    def why_not_ready(self) -> str | None: ...
 
     @property
     def systems(self) -> tuple[ActorSystem, ...]: ...
@@ -176,16 +177,31 @@ def _uvloop() -> Callable[[], asyncio.AbstractEventLoop] | None:
     return uvloop.new_event_loop
 
 
+class _Probed:
+    """What the health endpoints report. They also respond while the server starts."""
+
+    def __init__(self, made: object) -> None:
+        self._made = made  # the server itself, or a context manager that will create it
+        self.server: Server | None = None  # once it has started
+
+    def why_not_ready(self) -> str | None:
+        if self.server is not None:
+            return self.server.why_not_ready
+        return getattr(self._made, "why_not_ready", None) or STARTING
+
+    def metrics(self) -> str | Awaitable[str]:
+        return "" if self.server is None else self.server.metrics()
+
+
 async def _serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
     describe: Callable[[Any], Announcement | None] | None,
 ) -> tuple[int, str | None]:
-    async with (
-        make() as server,
-        _traces(server, options),
-        _health(server, options.health) as health,
-    ):
+    made = make()
+    probed = _Probed(made)
+    async with _health(probed, options.health) as health, made as server, _traces(server, options):
+        probed.server = server
         if describe is not None and (started := describe(server)) is not None:
             announce(started, health, as_json=options.as_json)
         try:
@@ -244,13 +260,15 @@ async def _traces(server: Server, options: ServingOptions) -> AsyncIterator[None
 
 
 @asynccontextmanager
-async def _health(server: Server, address: tuple[str, int] | None) -> AsyncIterator[str | None]:
+async def _health(probed: _Probed, address: tuple[str, int] | None) -> AsyncIterator[str | None]:
     """Serve the health pages during the block. Yields their URL."""
     if address is None:
         yield None
         return
     host, port = address
-    health = HealthServer(port, host=host, ready=lambda: server.ready, metrics=server.metrics)
+    health = HealthServer(
+        port, host=host, why_not_ready=probed.why_not_ready, metrics=probed.metrics
+    )
     health.start()
     try:
         yield health.url

@@ -31,7 +31,7 @@ from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.balancing import StrategyName
-from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle, SystemUser
+from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, SystemUser
 from holon_actors.telemetry.metric_values import Readings
 
 if TYPE_CHECKING:
@@ -120,11 +120,20 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         return None if self.system.endpoint is None else endpoint_url(self.system.endpoint)
 
     @property
-    def ready(self) -> bool:
-        """True while a leader is known, whether this coordinator or another, unless this one is
-        draining or out of service.
+    def why_not_ready(self) -> str | None:
+        """None while a leader is known, whether this coordinator or another. Otherwise the reason:
+        it is starting, draining or out of service, or no coordinator leads.
         """
-        return self._contact.is_found and not self._draining and self._failure is None
+        if self._failure is not None:
+            return f"out of service: {self._failure}"
+        if self._draining:
+            return DRAINING
+        if self._contact.is_found:
+            return None
+        if self._client is None or self._consensus is None:
+            return STARTING
+        unreachable = (f"{url}: {why}" for url, why in self._contact.unreachable.items())
+        return "; ".join(("no coordinator leads", *unreachable))
 
     async def serve_forever(self) -> NoReturn:
         """Wait until the caller is cancelled. Raises the cause once this coordinator is out of

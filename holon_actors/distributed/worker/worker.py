@@ -16,6 +16,7 @@ from holon_actors.actors.system import is_simulated
 from holon_actors.distributed.kept import KeptResults
 from holon_actors.distributed.messages import WorkerLeaving
 from holon_actors.distributed.peer_link import checked_urls, is_protected
+from holon_actors.distributed.worker.admission import Admission
 from holon_actors.distributed.worker.gil_watch import GilWatch
 from holon_actors.distributed.worker.task_limit import TaskLimitServer, count_tasks
 from holon_actors.distributed.worker.worker_actor import (
@@ -49,7 +50,8 @@ class Worker(FlowHost):
     - `flows`: the flows that the worker may run, as a mapping from names or as a list. It runs
       nothing else.
     - `bind`: the address at which coordinators reach the worker. Or `join`: the addresses of
-      coordinators that the worker connects to.
+      coordinators that the worker connects to. It starts without them, and is `ready` while one of
+      them has accepted it.
     - `max_concurrency`: the number of concurrent tasks; by default that of `engine`, or else the
       number of cores.
     - `labels`: what the worker has, such as "gpu". It runs a flow only if it has all the labels
@@ -94,6 +96,7 @@ class Worker(FlowHost):
         self._catalog = Catalog(flows)
         self._slots = slots
         self._join = checked_urls(join, protected=is_protected(system, security, insecure))
+        self._admission = Admission(self._join)
         self._engine = engine or Engine(
             max_concurrency=slots,
             queue_size=_QUEUED_PER_SLOT * slots,
@@ -122,6 +125,9 @@ class Worker(FlowHost):
         """The address at which coordinators reach the worker, or None if it connects to them."""
         return None if self.system.endpoint is None else endpoint_url(self.system.endpoint)
 
+    def _why_unable(self) -> str | None:
+        return self._admission.why_not_ready
+
     async def start(self) -> None:
         """Start accepting tasks. Raises `EndpointInUse` if `bind` is taken."""
         try:
@@ -134,7 +140,7 @@ class Worker(FlowHost):
         runnable = [served for served in self._catalog if self._has_labels_of(served)]
         await self._start_engine(served.flow for served in runnable)
         server = self._new_server(runnable)
-        facts = self.name, self._slots, self._join, self.labels, self._kept
+        facts = self.name, self._slots, self._join, self.labels, self._kept, self._admission
         self._actor = self.system.spawn(WorkerActor, server, *facts, name=ACTOR_NAME)
         self._gil_watch.start()
         self._begin(server)

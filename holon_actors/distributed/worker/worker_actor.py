@@ -25,6 +25,8 @@ from holon_actors.distributed.messages import (
 )
 from holon_actors.distributed.packed import owned, size_of
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
+from holon_actors.distributed.reports import DescribeJobs, NotLeading
+from holon_actors.distributed.worker.admission import Admission
 from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
 from holon_actors.distributed.worker.offers import Offers
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
@@ -39,6 +41,9 @@ COORDINATOR = "coordinator"
 LOOK_S = 0.1
 
 _AS_LEASED = SlotsChanged(0, 0)
+# A coordinator does not confirm `WorkerReady`. But those of all releases answer this, leader or
+# not, and only after they have handled what was sent before it.
+_ANY_QUESTION = DescribeJobs(0)
 
 
 class Leave:
@@ -72,10 +77,12 @@ class WorkerActor(Actor):
         join: Sequence[str],
         labels: tuple[str, ...] = (),
         kept: KeptResults | None = None,
+        admission: Admission | None = None,
     ) -> None:
         self._server = server
         self._offers = Offers(server, name, slots, labels)
         self._join = join
+        self._admission = admission or Admission(join)
         self._epochs: dict[ActorRef[Any], int] = {}  # of each coordinator that is linked
         self._slots: dict[ActorRef[Any], SlotsChanged] = {}  # as told to those that understand it
         self._running: dict[tuple[ActorRef[Any], int], BatchRunner] = {}
@@ -115,10 +122,12 @@ class WorkerActor(Actor):
             case Enlist(epoch=epoch) if sender is not None:
                 self._obey(epoch, sender)
                 self._offer(sender)
-            case Linked(ref=coordinator):
-                self._offer(coordinator)
-            case NotLinked(url=url, reason=reason):
-                self.log.info("coordinator at %s: %s", url, reason)
+                self._admission.add(sender)
+            case Linked() | NotLinked():
+                self._on_link(message)
+            case list() | NotLeading() if sender is not None:  # the response to `_ANY_QUESTION`
+                self._admission.add(sender)
+                self.watch(sender)
             case SendKept() | DropKept() if sender is not None:
                 self._on_kept(message, sender)
             case Leave():
@@ -132,9 +141,19 @@ class WorkerActor(Actor):
             case Terminated(ref=ref):
                 self._epochs.pop(ref, None)
                 self._slots.pop(ref, None)
+                self._admission.discard(ref)
                 self._forsake(ref)
             case _:
                 self.unhandled(message)
+
+    def _on_link(self, message: Linked | NotLinked) -> None:
+        if isinstance(message, NotLinked):
+            self._admission.note_link(message.url, message.reason)
+            self.log.info("coordinator at %s: %s", message.url, message.reason)
+            return
+        self._admission.note_link(message.url, None)
+        self._offer(message.ref)
+        self._send(message.ref, _ANY_QUESTION)
 
     def restarting(self, error: BaseException, message: Any) -> None:
         """Give up the batches, of which the next instance knows nothing."""
@@ -145,6 +164,7 @@ class WorkerActor(Actor):
     def stopped(self) -> None:
         """Cancel what is left."""
         self._capture.uninstall()
+        self._admission.clear()
         for key in list(self._running):
             self._cancel(key)
 

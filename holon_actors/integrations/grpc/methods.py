@@ -121,9 +121,11 @@ class Methods:
         reflection_pb2_grpc.add_ServerReflectionServicer_to_server(described, made)
         return made
 
-    async def become_ready(self) -> None:
-        """Tell health checks that calls are taken."""
-        await self._health.set(self.service, health_pb2.HealthCheckResponse.SERVING)
+    async def set_ready(self, *, is_ready: bool) -> None:
+        """Tell health checks whether the server and its service are ready."""
+        statuses = health_pb2.HealthCheckResponse
+        for name in ("", self.service):
+            await self._health.set(name, statuses.SERVING if is_ready else statuses.NOT_SERVING)
 
     async def become_unready(self) -> None:
         """Tell health checks, once and for all, that no new calls are taken."""

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 __all__ = ["GrpcServer", "KeepAlive", "server_credentials"]
 
 STOP_S = 1.0  # for answers on their way, and for those who watch the health
+_READY_POLL_S = 0.1
 _INT_MAX = 2**31 - 1  # of an option
 
 
@@ -160,6 +161,7 @@ class GrpcServer(FlowServing):
         self._methods = Methods(service, self._catalog, lock)  # last, as it may write the lock
         self._engine = engine or default_engine()
         self._listener: grpc.aio.Server | None = None
+        self._getting_ready: asyncio.Task[None] | None = None
         self._changing = asyncio.Lock()  # held by `start` and `stop`
 
     async def start(self) -> None:
@@ -200,9 +202,18 @@ class GrpcServer(FlowServing):
                 self.port = server.add_secure_port(self.address, self._credentials)
         except RuntimeError as error:
             raise EndpointInUse(self.address, "gRPC cannot bind this address") from error
+        await self._methods.set_ready(is_ready=False)
         await whole(server.start())
-        await self._methods.become_ready()
         self._begin(flows)
+        if self.ready:
+            await self._methods.set_ready(is_ready=True)
+        else:
+            self._getting_ready = loop.create_task(self._report_once_ready())
+
+    async def _report_once_ready(self) -> None:
+        while not self.ready:  # noqa: ASYNC110  # there is no event for it
+            await asyncio.sleep(_READY_POLL_S)
+        await self._methods.set_ready(is_ready=True)
 
     @property
     def address(self) -> str:
@@ -222,6 +233,8 @@ class GrpcServer(FlowServing):
                 await self._close()
 
     async def _close(self) -> None:
+        if self._getting_ready is not None:
+            self._getting_ready.cancel()
         try:
             if self._listener is not None:
                 await whole(self._listener.stop(STOP_S))

@@ -12,6 +12,7 @@ from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.openapi import openapi
 from holon_actors.integrations.http.problems import problem
 from holon_actors.integrations.http.routes import RouteTable
+from holon_actors.serving.lifecycle import DRAINING
 
 __all__ = ["OPEN_PAGES", "PAGES", "Pages"]
 
@@ -23,7 +24,7 @@ class Observed(Protocol):
     """What the pages report of a server."""
 
     @property
-    def ready(self) -> bool: ...
+    def why_not_ready(self) -> str | None: ...
 
     async def _metrics_page(self) -> str: ...
 
@@ -61,8 +62,10 @@ class Pages:
         if path == "/metrics":
             kind = "text/plain; version=0.0.4; charset=utf-8"
             return _text(await self._server._metrics_page(), kind)
-        if path == "/readyz" and not self._server.ready:
-            return problem(503, "the server is shutting down", kind="draining")
+        if path == "/readyz" and (reason := self._server.why_not_ready) is not None:
+            if reason == DRAINING:
+                return problem(503, "the server is shutting down", kind="draining")
+            return problem(503, reason)
         return _text("ok\n", "text/plain")
 
 

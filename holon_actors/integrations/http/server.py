@@ -154,7 +154,7 @@ class HttpServer(FlowServing):
         if response is None:
             response = await (self._pages.answer(request) if is_page else app.answer(request))
         response.headers[TRACE_ID] = request.trace_id()
-        if self._closes_connections or not self.ready:
+        if self._closes_connections or not self._is_serving:
             response.headers["Connection"] = "close"  # the next request is for another server
         return response
 

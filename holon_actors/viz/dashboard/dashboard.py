@@ -14,7 +14,7 @@ from holon_actors.actors import ActorSystem
 from holon_actors.actors.admin import GetSystemLog
 from holon_actors.errors import HolonError, MissingExtra
 from holon_actors.serving.bearer_tokens import BearerTokens
-from holon_actors.serving.lifecycle import DRAIN_S, Lifecycle, check_first_start
+from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, check_first_start
 from holon_actors.viz.dashboard.source import OwnSystem, Source
 
 if TYPE_CHECKING:
@@ -92,9 +92,12 @@ class Dashboard(Lifecycle):
         return f"http://{HOST}:{self.port}"
 
     @property
-    def ready(self) -> bool:
-        """True while the page is served."""
-        return self._server is not None
+    def why_not_ready(self) -> str | None:
+        """None while the page is served and its system is reachable, or else the reason."""
+        if self._server is None:
+            return STARTING if self._runner is None else DRAINING
+        reason: str | None = getattr(self._system, "why_unreachable", None)  # of another process
+        return reason
 
     def metrics(self) -> str:
         """Return the number of open pages as Prometheus text."""
