@@ -5,11 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
 from redis import Redis
-from redis.exceptions import RedisError
+from redis.crc import key_slot
+from redis.exceptions import RedisError, ResponseError
 
 from tests.support.services.redis import RedisServer, server_program
 from tests.support.services.server import ServiceProcess, kept_port
@@ -22,41 +22,85 @@ PASSWORD, OF_SENTINEL = "p@ss,word", "watch"
 
 
 class RedisCluster:
-    """Three nodes, each with a third of the keys."""
+    """Three primaries, each with a third of the keys, and with a replica if `replicas` is set."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, replicas: bool = False) -> None:
         self.nodes = []
-        for number in range(3):
+        for number in range(6 if replicas else 3):
             place = folder / f"node-{number}"
             place.mkdir()
             bus = kept_port(self)
-            options = "--cluster-enabled", "yes", "--cluster-port", str(bus)
+            options = ["--cluster-enabled", "yes", "--cluster-port", str(bus)]
+            if replicas:
+                options += ["--cluster-node-timeout", "2000", "--repl-diskless-sync-delay", "0"]
+                options += ["--cluster-replica-validity-factor", "0"]
             self.nodes.append((RedisServer(place, *options), bus))
-        self.url = f"redis+cluster://{self.nodes[0][0].address}"
+        self.url = "redis+cluster://" + ",".join(node.address for node, _ in self.nodes)
 
     def start(self) -> None:
         """Start all nodes, and wait until they know each other."""
-        for number, (node, _) in enumerate(self.nodes):
+        servers = [node for node, _ in self.nodes]
+        for number, node in enumerate(servers):
             node.start()
-            with Redis(port=node.port) as client:
+            if number < 3:
                 first, last = SLOTS * number // 3, SLOTS * (number + 1) // 3 - 1
-                client.execute_command("CLUSTER ADDSLOTSRANGE", first, last)
-                client.execute_command("CLUSTER SET-CONFIG-EPOCH", number + 1)
-                for other, bus in self.nodes[:number]:
-                    client.execute_command("CLUSTER MEET", "127.0.0.1", other.port, bus)
-        for node, _ in self.nodes:
-            with Redis(port=node.port, decode_responses=True) as client:
-                _wait(lambda client=client: _is_whole(client.execute_command("CLUSTER INFO")))
+                node.command("CLUSTER", "ADDSLOTSRANGE", first, last)
+            node.command("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
+            for other, bus in self.nodes[:number]:
+                node.command("CLUSTER", "MEET", "127.0.0.1", other.port, bus)
+        for primary, replica in zip(servers, servers[3:], strict=False):
+            name = primary.command("CLUSTER", "MYID")
+            _wait(lambda at=replica, name=name: name in at.command("CLUSTER", "NODES"))
+            replica.command("CLUSTER", "REPLICATE", name)
+        for node in servers:
+            _wait(lambda node=node: self._is_whole(node))
+        for replica in servers[3:]:
+            _wait(lambda at=replica: at.command("ROLE")[3] == "connected")
+
+    def _is_whole(self, node: RedisServer) -> bool:
+        lines = node.command("CLUSTER", "NODES")
+        counts = lines.count("master"), lines.count("slave")
+        is_ok = "cluster_state:ok" in node.command("CLUSTER", "INFO")
+        return is_ok and counts == (3, len(self.nodes) - 3)
+
+    def _shard_of(self, key: str) -> list[RedisServer]:
+        """Return the running nodes that have a key."""
+        slot = key_slot(key.encode())
+        number = next(n for n in range(3) if slot < SLOTS * (n + 1) // 3)
+        shard = [node for node, _ in self.nodes[number::3]]
+        return [node for node in shard if node.process and node.process.poll() is None]
+
+    def primary_of(self, key: str) -> RedisServer:
+        """Return the primary that has a key now."""
+        return next(node for node in self._shard_of(key) if _is_primary(node))
+
+    def replica_of(self, key: str) -> RedisServer:
+        """Return the replica that has a key now."""
+        return next(node for node in self._shard_of(key) if not _is_primary(node))
+
+    def wait_for_replica(self, key: str) -> None:
+        """Wait until the replica has what was written to the primary of a key."""
+        _wait_for_replica(self.primary_of(key), self.replica_of(key))
+
+    def fail_over(self, key: str) -> None:
+        """Promote the replica of a key, as an operator does, and wait for that."""
+        replica = self.replica_of(key)
+        replica.command("CLUSTER", "FAILOVER")
+        _wait(lambda: _is_primary(replica))
 
     def stop(self) -> None:
         """End all nodes."""
         for node, _ in self.nodes:
-            node.stop()
+            node.kill()
 
 
-def _is_whole(info: Any) -> bool:
-    found = info if isinstance(info, dict) else dict(x.split(":") for x in info.split())
-    return found["cluster_state"] == "ok" and found["cluster_known_nodes"] == "3"
+def _is_primary(server: RedisServer) -> bool:
+    return bool(server.command("ROLE")[0] == "master")
+
+
+def _wait_for_replica(primary: RedisServer, replica: RedisServer) -> None:
+    offset = primary.command("ROLE")[1]
+    _wait(lambda: replica.command("ROLE")[4] >= offset)
 
 
 class RedisWithSentinel:
@@ -101,16 +145,39 @@ class RedisWithSentinel:
         with Redis(port=self.sentinel.port, password=OF_SENTINEL, decode_responses=True) as client:
             _wait(lambda: client.sentinel_master("shop")["num-slaves"] == 1)
 
-    def kill_primary(self) -> None:
-        """Kill the server that is the primary now."""
+    def current_primary(self) -> RedisServer:
+        """Return the server that Sentinel names."""
         with Redis(port=self.sentinel.port, password=OF_SENTINEL, decode_responses=True) as client:
             port = client.sentinel_get_master_addr_by_name("shop")[1]
-        (self.primary if port == self.primary.port else self.replica).kill()
+        return self.primary if port == self.primary.port else self.replica
+
+    def kill_primary(self) -> None:
+        """Kill the server that is the primary now."""
+        self.current_primary().kill()
+
+    def wait_for_replica(self) -> None:
+        """Wait until the replica has what was written to the first primary."""
+        _wait_for_replica(self.primary, self.replica)
+
+    def fail_over(self) -> None:
+        """Start a planned failover, as soon as Sentinel finds the replica fit for it."""
+
+        def has_started() -> bool:
+            try:
+                client.execute_command("SENTINEL", "FAILOVER", "shop")
+            except ResponseError as error:
+                if "NOGOODSLAVE" not in str(error):
+                    raise
+                return False
+            return True
+
+        with Redis(port=self.sentinel.port, password=OF_SENTINEL) as client:
+            _wait(has_started)
 
     def stop(self) -> None:
         """End all."""
         for server in (self.sentinel, self.replica, self.primary):
-            server.stop()
+            server.kill()
 
 
 class _Sentinel(ServiceProcess):

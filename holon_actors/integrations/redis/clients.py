@@ -1,0 +1,227 @@
+"""The clients and connections of redis-py, extended to follow the primary and classify errors."""
+
+from __future__ import annotations
+
+import time
+import weakref
+from typing import Any
+
+from redis import exceptions
+from redis.asyncio import ConnectionPool, Redis, RedisCluster
+from redis.asyncio.cluster import ClusterNode
+from redis.asyncio.connection import (
+    AbstractConnection,
+    Connection,
+    SSLConnection,
+    UnixDomainSocketConnection,
+)
+from redis.asyncio.retry import Retry
+from redis.backoff import FullJitterBackoff, NoBackoff
+
+from holon_actors.errors import ConfigError
+from holon_actors.integrations.redis.failures import OUTAGES, classified, name_command, refusal
+from holon_actors.integrations.redis.sentinel import PrimaryWatcher
+from holon_actors.integrations.redis.urls import RedisUrl
+
+__all__ = ["make_client"]
+
+ANSWER_S = 10.0  # also of reads that wait for entries, which are asked to wait for less
+TRIES = 3
+CONNECTIONS_MAX = 2**31  # each call in flight has one, and a pool that is full refuses the next
+ROLE_CHECK_S = 1.0
+
+
+class _ToPrimary(AbstractConnection):
+    """A connection that ends when its server turns out to be a replica."""
+
+    _role_check_at = 0.0
+
+    async def read_response(self, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return await super().read_response(*args, **kwargs)
+        except exceptions.ResponseError as error:
+            found = classified(error)
+            if found is error:
+                raise
+        if isinstance(found, exceptions.ConnectionError):
+            await self.disconnect(nowait=True)
+        raise found
+
+    async def send_command(self, *args: Any, **kwargs: Any) -> None:
+        if args[0] == "PUBLISH" and time.monotonic() >= self._role_check_at:
+            await self._leave_replica()
+        await super().send_command(*args, **kwargs)
+
+    async def _leave_replica(self) -> None:
+        """A replica accepts PUBLISH, but the subscribers at the primary do not get the message."""
+        self._role_check_at = time.monotonic() + ROLE_CHECK_S
+        await self.send_command("HELLO")  # unlike ROLE, it needs no permission
+        try:
+            facts = await self.read_response()
+        except exceptions.ResponseError:  # a proxy, or a server before 6.2
+            return
+        if not isinstance(facts, dict):
+            facts = dict(zip(facts[::2], facts[1::2], strict=True))
+        if facts.get(b"role") == b"replica":
+            await self.disconnect(nowait=True)
+            await self.connect()
+
+
+class _Tcp(_ToPrimary, Connection):
+    pass
+
+
+class _Tls(_ToPrimary, SSLConnection):
+    pass
+
+
+class _Unix(_ToPrimary, UnixDomainSocketConnection):
+    pass
+
+
+class _BySentinel(_Tcp):
+    """A connection to whichever server Sentinel names."""
+
+    def __init__(self, *, owner: _SentinelClient, **options: Any) -> None:
+        super().__init__(**options)
+        self._watcher = owner.watcher
+        owner.connections.add(self)
+
+    async def _connect(self) -> None:
+        self.host, self.port = await self._watcher.address()
+        await super()._connect()  # type: ignore[no-untyped-call]
+
+    async def send_packed_command(self, *args: Any, **kwargs: Any) -> None:
+        await self._watcher.wait_for_promotion()
+        if self._writer is not None and (
+            self._writer.is_closing() or (self.host, self.port) != self._watcher.current
+        ):
+            await self.disconnect(nowait=True)
+            raise exceptions.ConnectionError(f"the connection to {self.host}:{self.port} has ended")
+        await super().send_packed_command(*args, **kwargs)
+
+    def abort(self) -> None:
+        """Close the socket. A read that waits fails, and redis-py retries its command."""
+        if self._writer is not None:
+            self._writer.transport.abort()
+
+
+class _TlsBySentinel(_BySentinel, SSLConnection):
+    pass
+
+
+class _Client(Redis):
+    async def execute_command(self, *args: Any, **options: Any) -> Any:
+        try:
+            return await super().execute_command(*args, **options)  # type: ignore[no-untyped-call]
+        except exceptions.NoPermissionError as error:
+            name_command(error, args)
+            raise
+
+
+class _SentinelClient(_Client):
+    def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
+        login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
+        others_min = options.pop("min_other_sentinels", 0)
+        own = {"db": 0, "decode_responses": True, "max_connections": 2, "protocol": 2}
+        own |= {**login, "retry": Retry(NoBackoff(), 0)}
+        kind = SSLConnection if url.uses_tls else Connection
+        sentinels = [
+            Redis.from_pool(_pool(kind, {**options, **own, "host": host, "port": port}))
+            for host, port in url.addresses
+        ]
+        self.connections: weakref.WeakSet[_BySentinel] = weakref.WeakSet()
+        self.watcher = PrimaryWatcher(url.primary, sentinels, others_min, self._abort_all)
+        kind = _TlsBySentinel if url.uses_tls else _BySentinel
+        super().__init__(connection_pool=_pool(kind, {**options, "owner": self}))
+        self.auto_close_connection_pool = True
+
+    def _abort_all(self) -> None:
+        for connection in self.connections:
+            connection.abort()
+
+    async def aclose(self, close_connection_pool: bool | None = None) -> None:
+        try:
+            await self.watcher.close()
+        finally:
+            await super().aclose(close_connection_pool)
+
+
+class _ClusterClient(RedisCluster):
+    """redis-py has one class for a cluster that is down, a wrong login and a misuse."""
+
+    def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
+        self._addresses = url.addresses
+        nodes = [ClusterNode(host, port) for host, port in url.addresses]
+        super().__init__(startup_nodes=nodes, ssl=url.uses_tls, **options)
+        kind = self.connection_kwargs["connection_class"] = _Tls if url.uses_tls else _Tcp
+        for node in self.nodes_manager.startup_nodes.values():
+            node.connection_class = kind
+
+    async def initialize(self, *args: Any, **kwargs: Any) -> RedisCluster:
+        try:
+            return await super().initialize(*args, **kwargs)
+        except exceptions.RedisClusterException as error:
+            self._restore_addresses()
+            raise _of_discovery(error) from error
+
+    async def execute_command(self, *args: Any, **options: Any) -> Any:
+        try:
+            return await super().execute_command(*args, **options)
+        except exceptions.NoPermissionError as error:
+            name_command(error, args)
+            raise
+        except OUTAGES:
+            self._restore_addresses()
+            raise
+        except exceptions.RedisClusterException as error:
+            if not str(error).startswith(("Redis Cluster cannot be", "All slots are not")):
+                raise
+            self._restore_addresses()
+            raise _of_discovery(error) from error
+
+    def _restore_addresses(self) -> None:
+        """redis-py replaces the addresses of the URL with those of the nodes, which can change."""
+        for host, port in self._addresses:
+            node = ClusterNode(host, port, **self.connection_kwargs)
+            self.nodes_manager.startup_nodes.setdefault(node.name, node)
+
+
+def _of_discovery(error: exceptions.RedisClusterException) -> Exception:
+    """Return why the nodes of a cluster could not be listed."""
+    cause = error.__cause__
+    if isinstance(cause, exceptions.AuthenticationError):
+        return exceptions.AuthenticationError(str(cause))
+    response = cause and cause.__context__
+    if isinstance(response, exceptions.NoPermissionError):
+        return exceptions.NoPermissionError(f"for CLUSTER SLOTS: {response}")
+    if "Cluster mode is not enabled" in str(error) and not isinstance(response, OUTAGES):
+        return ConfigError("the server of a redis+cluster:// URL is not in a cluster: use redis://")
+    return exceptions.ConnectionError(refusal(error) or str(error))
+
+
+def _pool(kind: type[AbstractConnection], options: dict[str, Any]) -> ConnectionPool:
+    pool = ConnectionPool(**{**options, "connection_class": kind})
+    kind(**pool.connection_kwargs)  # rejects unknown options
+    return pool
+
+
+def make_client(url: RedisUrl) -> Redis:
+    """Return a client. Raises `TypeError` or `ValueError` for an option that it cannot use."""
+    options = {  # the defaults of redis-py differ between its versions
+        "socket_timeout": ANSWER_S,
+        "socket_connect_timeout": ANSWER_S,
+        "max_connections": CONNECTIONS_MAX,
+        "retry": Retry(FullJitterBackoff(cap=1.0, base=0.05), TRIES),
+        **url.options,
+    }
+    if url.kind == "cluster":
+        return _ClusterClient(url, options)  # type: ignore[return-value]
+    if url.kind == "sentinel":
+        return _SentinelClient(url, options)
+    if not url.addresses:
+        return _Client.from_pool(_pool(_Unix, options))
+    ((host, port),) = url.addresses
+    return _Client.from_pool(
+        _pool(_Tls if url.uses_tls else _Tcp, {"host": host, "port": port, **options})
+    )

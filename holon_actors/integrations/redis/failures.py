@@ -1,0 +1,82 @@
+"""Classifies the errors of Redis: outages, which end by themselves, and denied access."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from redis import exceptions
+
+__all__ = ["OUTAGES", "classified", "name_command", "refusal"]
+
+
+class TemporaryError(exceptions.ResponseError):
+    """The server rejects a command for now. redis-py has no class for these responses."""
+
+
+OUTAGES: tuple[type[Exception], ...] = (
+    exceptions.ConnectionError,
+    exceptions.TimeoutError,
+    exceptions.ClusterError,
+    exceptions.OutOfMemoryError,
+    exceptions.SlotNotCoveredError,
+    exceptions.TryAgainError,
+    TemporaryError,
+    OSError,
+)
+
+# The code starts the response. Redis 6.2 puts the error of a script behind a prefix of its own.
+_CODE = re.compile(r"(?:^|@user_script: ?\d+: +-)([A-Z]{3,}) ")
+_TEMPORARY = ("BUSY", "CLUSTERDOWN", "LOADING", "MISCONF", "NOREPLICAS", "TRYAGAIN")
+_DENIED_IN_SCRIPT = ("The user executing the script can't", "ACL failure in script")
+
+
+def classified(error: exceptions.ResponseError) -> exceptions.RedisError:
+    """Return an error response as the class that says what to do. After a `ConnectionError` the
+    connection is of no use: its server is no longer the primary.
+    """
+    text = str(error)
+    code = found[1] if (found := _CODE.search(text)) else ""
+    if (
+        isinstance(error, exceptions.ReadOnlyError | exceptions.MasterDownError)
+        or code in ("READONLY", "MASTERDOWN")
+        or (code == "UNBLOCKED" and "instance state changed" in text)
+    ):
+        return exceptions.ConnectionError(f"the server is a replica: {text}")
+    if type(error) is not exceptions.ResponseError:
+        return error
+    if code == "OOM":
+        return exceptions.OutOfMemoryError(text)
+    if any(each in text for each in _DENIED_IN_SCRIPT):
+        return exceptions.NoPermissionError(text)
+    return TemporaryError(text) if code in _TEMPORARY else error
+
+
+def name_command(error: exceptions.NoPermissionError, command: Sequence[Any]) -> None:
+    """Put a denied command and its keys into the message. Redis names at most one of the two."""
+    name, *arguments = command
+    if name in ("EVAL", "EVALSHA"):
+        keys = arguments[2 : 2 + int(arguments[1])]
+    elif b"STREAMS" in arguments:
+        rest = arguments[arguments.index(b"STREAMS") + 1 :]
+        keys = rest[: len(rest) // 2]
+    else:
+        keys = [] if name == "SCRIPT LOAD" else arguments[:1]
+    names = [key.decode(errors="replace") if isinstance(key, bytes) else str(key) for key in keys]
+    on = f" on {', '.join(names)}" if names else ""
+    if not str(error).startswith("for "):  # a cluster client runs commands inside of commands
+        error.args = (f"for {name}{on}: {error}",)
+
+
+def refusal(error: BaseException) -> str | None:
+    """Return what Redis denied, if the error is about a login or a permission."""
+    cause: BaseException | None = error
+    while cause is not None:
+        if isinstance(cause, exceptions.AuthenticationError):
+            return f"Redis rejected the login: {cause}"
+        if isinstance(cause, exceptions.NoPermissionError):
+            separator = " " if str(cause).startswith("for ") else ": "
+            return f"Redis denied permission{separator}{cause}"
+        cause = cause.__cause__
+    return None

@@ -1,0 +1,161 @@
+"""Follows the primary that Sentinel names.
+
+After a planned failover the old primary accepts writes for about ten seconds, and then discards
+them. So a client cannot wait for an error. It listens to every Sentinel, sends nothing while a
+replica is being promoted, and drops its connections when the primary has changed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import logging
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from redis import exceptions
+from redis.asyncio import Redis
+
+from holon_actors.integrations.consuming.ending import end_tasks
+
+__all__ = ["PrimaryWatcher"]
+
+POLL_S = 1.0  # events are quicker, but can be missed or denied
+RETRY_S = 0.25
+PAUSE_MAX_S = 3.0  # a promotion takes about a second
+_BEGINS = "+elected-leader"
+_ABORTS = ("-failover-abort-no-good-slave", "-failover-abort-slave-timeout")
+_EVENTS = (_BEGINS, "+promoted-slave", "+switch-master", *_ABORTS)
+
+_logger = logging.getLogger("holon_actors")
+
+Address = tuple[str, int]
+
+
+class PrimaryWatcher:
+    """Knows the primary from the first call of `address` until `close`.
+
+    If Sentinels disagree, the one with the latest configuration epoch is right.
+    """
+
+    def __init__(
+        self, name: str, sentinels: Sequence[Redis], others_min: int, on_switch: Callable[[], None]
+    ) -> None:
+        self.current: Address | None = None
+        self._name = name
+        self._sentinels = sentinels
+        self._others_min = others_min
+        self._on_switch = on_switch
+        self._answers: dict[int, tuple[int, Address] | Exception] = {}  # by Sentinel
+        self._tasks: list[asyncio.Task[None]] = []
+        self._changed = asyncio.Event()
+        self._paused_until = 0.0
+
+    async def address(self) -> Address:
+        """Return the address of the primary. Raises redis-py's `ConnectionError`."""
+        if all(task.done() for task in self._tasks):
+            self._start()
+        while self.current is None and len(self._answers) < len(self._sentinels):
+            await self._changed.wait()
+        if self.current is None:
+            errors = [each for each in self._answers.values() if isinstance(each, Exception)]
+            text = f"no Sentinel names the primary {self._name!r}: {'; '.join(map(str, errors))}"
+            if all(isinstance(each, exceptions.AuthenticationError) for each in errors):
+                raise exceptions.AuthenticationError(f"{text} (see sentinel_password)")
+            raise exceptions.ConnectionError(text)
+        return self.current
+
+    async def wait_for_promotion(self) -> None:
+        """Wait while a replica is being promoted."""
+        while self._paused_until:
+            try:
+                async with asyncio.timeout_at(self._paused_until):
+                    await self._changed.wait()
+            except TimeoutError:
+                self._paused_until = 0.0
+
+    async def close(self) -> None:
+        """Stop listening, and close the connections to Sentinel."""
+        tasks, self._tasks = self._tasks, []
+        await end_tasks(*tasks)
+        for number in range(len(self._sentinels)):  # ends the wait of `address`
+            self._answers.setdefault(number, exceptions.ConnectionError("the client was closed"))
+        self._notify()
+        for sentinel in self._sentinels:
+            await sentinel.aclose()
+
+    def _start(self) -> None:
+        self.current, self._answers, self._paused_until = None, {}, 0.0
+        self._changed = asyncio.Event()  # the event loop may be another one
+        self._tasks = [
+            asyncio.get_running_loop().create_task(self._watch(n), context=contextvars.Context())
+            for n in range(len(self._sentinels))
+        ]
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    def _is_wanted(self) -> bool:
+        """Return False once closed: redis-py can swallow a cancellation."""
+        return asyncio.current_task() in self._tasks
+
+    async def _watch(self, number: int) -> None:
+        while self._is_wanted():
+            try:
+                await self._listen(number)
+            except Exception as error:  # noqa: BLE001  # `address` reports it
+                self._note(number, error)
+                await asyncio.sleep(RETRY_S)
+
+    async def _listen(self, number: int) -> None:
+        sentinel = self._sentinels[number]
+        async with sentinel.pubsub() as events:
+            await events.subscribe(*_EVENTS)
+            while self._is_wanted():
+                self._note(number, await self._ask(sentinel))
+                with contextlib.suppress(exceptions.NoPermissionError):  # polling still works
+                    message = await events.get_message(timeout=POLL_S)
+                    while message is not None and message["type"] != "message":
+                        message = await events.get_message(timeout=POLL_S)
+                    if message is not None:
+                        self._on_event(message["channel"], message["data"].split())
+
+    def _on_event(self, event: str, words: list[str]) -> None:
+        if words[:2] != ["master", self._name]:
+            return
+        if event == _BEGINS and self.current == (words[2], int(words[3])):
+            self._paused_until = asyncio.get_running_loop().time() + PAUSE_MAX_S
+        elif event in _ABORTS:
+            self._paused_until = 0.0
+            self._notify()
+
+    async def _ask(self, sentinel: Any) -> tuple[int, Address]:
+        state = (await sentinel.sentinel_masters()).get(self._name)
+        if state is None:
+            raise exceptions.ConnectionError("Sentinel does not know this name")
+        if int(state["num-other-sentinels"]) < self._others_min:
+            raise exceptions.ConnectionError("Sentinel knows fewer than min_other_sentinels")
+        host, port = state["ip"], state["port"]
+        if "failover_in_progress" in state["flags"]:
+            # The state has the new epoch with the old address until all replicas have moved.
+            host, port = await sentinel.sentinel_get_master_addr_by_name(self._name)
+        return int(state["config-epoch"]), (host, int(port))
+
+    def _note(self, number: int, answer: tuple[int, Address] | Exception) -> None:
+        self._answers[number] = answer
+        known = [each for each in self._answers.values() if isinstance(each, tuple)]
+        if known:  # without any Sentinel, the last primary is the best guess
+            _, latest = max(known, key=lambda each: (each[0], each[1] == self.current))
+            before, self.current = self.current, latest
+            if before not in (None, latest):
+                _logger.warning(
+                    "Redis failover: the primary %r is now %s:%d. Writes that had not been "
+                    "replicated to it are lost",
+                    self._name,
+                    *latest,
+                )
+                self._paused_until = 0.0
+                self._on_switch()
+        self._notify()

@@ -1,0 +1,126 @@
+"""Parses the URL of a Redis server, cluster or Sentinel. Each setting is used or rejected."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+from redis.asyncio.connection import parse_url
+
+__all__ = ["RedisUrl", "parse"]
+
+_DEFAULT_PORTS = {"": 6379, "cluster": 6379, "sentinel": 26379}
+_FLAGS = (
+    *("ssl", "ssl_check_hostname", "socket_keepalive", "retry_on_timeout"),
+    *("require_full_coverage", "dynamic_startup_nodes", "read_from_replicas"),
+)
+_FALSE, _TRUE = ("0", "f", "false", "n", "no", "off"), ("1", "t", "true", "y", "yes", "on")
+_NUMBERS = ("reinitialize_steps", "socket_read_size", "min_other_sentinels")
+_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+# Their values are Python objects, or Holon's retries take their place.
+_NOT_IN_URLS = (
+    *("retry", "retry_on_error", "cluster_error_retry_attempts", "connection_class"),
+    *("credential_provider", "parser_class", "address_remap", "startup_nodes"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RedisUrl:
+    """The parts of a URL."""
+
+    kind: str  # "cluster", "sentinel", or "" for a single server
+    addresses: list[tuple[str, int]]  # empty for a Unix socket
+    primary: str  # its name at Sentinel
+    uses_tls: bool
+    options: dict[str, Any]  # for redis-py, with login and database
+
+
+def parse(url: str) -> RedisUrl:
+    """Parse a URL. Raises `ValueError`, whose message has no password."""
+    scheme, _, rest = url.partition("://")
+    base, _, kind = scheme.lower().partition("+")
+    if scheme != "unix" and (base not in ("redis", "rediss") or kind not in _DEFAULT_PORTS):
+        raise ValueError(
+            "a URL starts with redis://, redis+cluster://, redis+sentinel:// (rediss for TLS) "
+            "or unix://"
+        )
+    place, _, query = rest.partition("?")
+    authority, _, path = place.partition("/")
+    login, at, hosts = authority.rpartition("@")
+    if "#" in url or (scheme != "unix" and "@" in path):
+        raise ValueError("write # as %23, and / in a password as %2F")
+    if scheme == "unix":
+        return RedisUrl("", [], "", False, _options(url, query))
+    addresses = [_address(each, _DEFAULT_PORTS[kind]) for each in hosts.split(",")]
+    if len(addresses) > 1 and not kind:
+        raise ValueError("several addresses need redis+cluster:// or redis+sentinel://")
+    primary = ""
+    if kind == "sentinel":
+        primary, _, path = path.partition("/")
+        if not primary:
+            raise ValueError("the name of the primary is missing: redis+sentinel://HOST:PORT/NAME")
+    options = _options(f"redis://{login}{at}?{query}", query)
+    _set_database(options, path.strip("/"), kind)
+    return RedisUrl(kind, addresses, primary, _uses_tls(base, options), options)
+
+
+def _address(text: str, default_port: int) -> tuple[str, int]:
+    try:
+        parts = urlsplit(f"//{text}")
+        return parts.hostname or "localhost", parts.port or default_port
+    except ValueError:
+        raise ValueError("an address is HOST:PORT. In a password, write ? as %3F") from None
+
+
+def _options(url: str, query: str) -> dict[str, Any]:
+    given = parse_qsl(query)
+    for name, count in Counter(name for name, _ in set(given)).items():
+        if count > 1:
+            raise ValueError(f"{name} has several values")
+    options: dict[str, Any] = dict(parse_url(url))
+    for name, value in given:
+        if name in _NOT_IN_URLS:
+            raise ValueError(f"{name} cannot be set in a URL")
+        if name in _FILES and not Path(value).is_file():
+            raise ValueError(f"{name}: there is no file {value}")
+        if name in ("username", "password") and options[name] != value:
+            raise ValueError(f"{name} has several values")
+        options[name] = _converted(name, value, options[name])
+    options.pop("decode_responses", None)  # a URL may have it for other clients
+    return options
+
+
+def _converted(name: str, text: str, parsed: Any) -> Any:
+    """Convert what redis-py leaves as a string: it would take "false" for true."""
+    if name in _FLAGS:
+        if text.lower() not in _FALSE + _TRUE:
+            raise ValueError(f"{name} is true or false, not {text!r}")
+        return text.lower() in _TRUE
+    if name in _NUMBERS:
+        if not text.isdecimal():
+            raise ValueError(f"{name} is a number, not {text!r}")
+        return int(text)
+    return parsed
+
+
+def _set_database(options: dict[str, Any], path: str, kind: str) -> None:
+    if path:
+        if not path.isdecimal():
+            raise ValueError(f"the database is a number, not {path!r}")
+        if options.setdefault("db", int(path)) != int(path):
+            raise ValueError(f"the path says database {path}, but db={options['db']}")
+    if kind == "cluster" and options.pop("db", 0):
+        raise ValueError("a cluster has database 0 only")
+
+
+def _uses_tls(scheme: str, options: dict[str, Any]) -> bool:
+    uses_tls = bool(options.pop("ssl", scheme == "rediss"))
+    if scheme == "rediss" and not uses_tls:
+        raise ValueError("ssl=false contradicts rediss")
+    for name in options:
+        if name.startswith("ssl_") and not uses_tls:
+            raise ValueError(f"{name} needs TLS: start the URL with rediss")
+    return uses_tls
