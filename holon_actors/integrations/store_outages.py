@@ -1,0 +1,29 @@
+"""Marks the errors that a flow gets from an unavailable store, such as that of its rate limit.
+
+They keep their class. A consumer does not count them as attempts: its record is not the cause.
+"""
+
+from __future__ import annotations
+
+__all__ = ["is_store_outage", "mark_store_outage"]
+
+_NOTE = "the store of a cache, rate limit or lock is unavailable"
+
+
+def mark_store_outage(error: BaseException) -> None:
+    """Mark an error, with a note that tracebacks show."""
+    if not is_store_outage(error):
+        error.add_note(_NOTE)
+
+
+def is_store_outage(error: BaseException | None) -> bool:
+    """Return whether an error is marked, or was raised from one that is."""
+    seen: set[int] = set()
+    while error is not None and id(error) not in seen:
+        if _NOTE in getattr(error, "__notes__", ()):
+            return True
+        if isinstance(error, BaseExceptionGroup):
+            return all(map(is_store_outage, error.exceptions))
+        seen.add(id(error))
+        error = error.__cause__
+    return False
