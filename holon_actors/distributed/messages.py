@@ -126,6 +126,7 @@ class RunBatch:
     requires: list[str] | None = None
     depth: int = 0
     hash_key: str | None = None
+    priority: int = 0
 
 
 @plain_message(name="holon.work.RecallBatch")

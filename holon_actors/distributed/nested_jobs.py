@@ -26,6 +26,7 @@ class Nesting:
     """Of a batch that runs on a worker."""
 
     depth: int  # of its job
+    priority: int = 0
     waits: int = 0  # for other jobs, at the moment
 
 

@@ -253,6 +253,57 @@ def test_waiting_tasks_that_cannot_free_their_slots_get_an_error_that_says_so():
     run_nested(scenario, [parent, nap], clients, slots=2)
 
 
+def test_a_job_of_a_task_that_keeps_its_slot_elsewhere_waits_for_a_full_worker():
+    clients = []
+
+    @flow
+    async def parent() -> str:
+        current_nesting.set(None)  # as in a worker process
+        return await clients[0].execute(nap, 1.0)
+
+    async def run(sim):
+        sim.node("cpu", start=working([parent], 1))
+        sim.node("gpu", start=working([nap], 1))
+        async with Coordinator(["sim://cpu", "sim://gpu"], system=sim.node("c")) as coordinator:
+            clients.append(coordinator)
+            await coordinator.submit(nap, 30.0)
+            await asyncio.sleep(1)
+            assert await coordinator.execute(parent, {}) == "gpu"
+
+    Simulation(1).run(run)
+
+
+def test_jobs_of_tasks_have_their_priority_so_that_few_tasks_wait_at_a_time():
+    clients, waiting = [], []
+
+    @flow
+    async def parent(number: int) -> int:
+        waiting.append(number)
+        await clients[0].execute(nap, 0.5)
+        waiting.remove(number)
+        return len(waiting)
+
+    async def scenario(coordinator):
+        assert max(await coordinator.execute(parent, range(30), each=True, priority=5)) < 5
+
+    run_nested(scenario, [parent, nap], clients, slots=1)
+
+
+@pytest.mark.parametrize("each", [False, True])
+def test_every_submit_with_the_same_id_gets_the_result(each):
+    async def scenario(sim, coordinator):
+        def submit():
+            return coordinator.submit(nap, [1.0] if each else 1.0, id="once", each=each)
+
+        unknown = coordinator.job("once")
+        jobs = [*await asyncio.gather(submit(), submit()), await submit()]
+        async with asyncio.timeout(5):
+            assert [await job for job in jobs] == [["w1"] if each else "w1"] * 3
+        assert unknown.status == "unknown"
+
+    run_cluster(scenario, [nap], workers=1)
+
+
 def test_a_busy_worker_keeps_its_tasks_gets_no_more_and_counts_no_death():
     ran = Counter()
 

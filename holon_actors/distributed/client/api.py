@@ -108,7 +108,8 @@ class JobApi:
         )
         job.reduce = reduce
         try:
-            await send_job(self._contact, job, data, partition, check)
+            job = await send_job(self._contact, job, data, partition, check)
+            job.reduce = reduce or job.reduce
             while not job.is_accepted:
                 job.changed.clear()
                 await self._contact.wait_changed(job)
@@ -237,6 +238,7 @@ class JobApi:
             fields.update(trace=trace.traceparent, trace_state=trace.state, baggage=trace.baggage)
         if nesting is not None:
             fields["depth"] = nesting.depth + 1
+            priority = priority or nesting.priority  # or all tasks like its own would go first
         elif current_output.get() is not None:  # this is a process of a worker
             fields.update(depth=1, holds_slot=True)
         wait_s = self._wait_for_workers_s if wait_for_workers is None else wait_for_workers

@@ -237,7 +237,10 @@ class Contact:
 
     def close(self, job: OpenedJob) -> None:
         """Read no more of a job. It ends with that, unless it is durable and accepted."""
-        self.jobs.pop(job.opened.id, None)
+        if self.jobs.get(job.opened.id) is not job:
+            return  # it has ended, or was never opened
+        del self.jobs[job.opened.id]
+        job.changed.set()  # for a second `submit` with its id
         if job.ended is None:
             self.send(CancelJob(job.opened.id, withdrawn=True))
 

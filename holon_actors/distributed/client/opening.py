@@ -22,38 +22,53 @@ __all__ = ["send_job"]
 
 async def send_job(
     contact: Contact, job: OpenedJob, data: Any, partition: str | None, check: InputCheck | None
-) -> None:
-    """Send a job with its input. Raises `FlowInputError` and `CodecError`, which name the task."""
+) -> OpenedJob:
+    """Send a job with its input, and return it, or the job with its id that this client has
+    already. Raises `FlowInputError` and `CodecError`, which name the task.
+    """
     if partition is not None:
-        await _send_slices(contact, job, data, partition, check)
-        return
+        return await _send_slices(contact, job, data, partition, check)
     if job.opened.each:
-        await _send_items(contact, job, data, check)
-        return
+        return await _send_items(contact, job, data, check)
     if check is not None:
         check.items([data], 0)
     ((value, _),) = packed_items([data], 0, job.opened.flow)
-    if not contact.may_send:
-        await contact.wait_to_send(job)
-    contact.open(job)
-    contact.send_input(job, _own(job, value), 1, complete=True)
+    known = await _open(contact, job)
+    if known is job:
+        contact.send_input(job, _own(job, value), 1, complete=True)
+    return known
+
+
+async def _open(contact: Contact, job: OpenedJob) -> OpenedJob:
+    """Open a job, unless this client has one with its id: only one can get the results."""
+    while True:
+        if not contact.may_send:
+            await contact.wait_to_send(job)
+        known = contact.jobs.get(job.opened.id)
+        if known is None:
+            contact.open(job)
+            return job
+        if known.is_accepted:
+            return known
+        known.changed.clear()
+        await contact.wait_changed(known)
 
 
 async def _send_items(
     contact: Contact, job: OpenedJob, data: Any, check: InputCheck | None
-) -> None:
+) -> OpenedJob:
     if not isinstance(data, Iterable) or isinstance(data, str | bytes | Mapping):
         raise ConfigError(f"each=True: expected a list of items, got a {type(data).__name__}")
     items = data if type(data) is list else list(map(snapshot, data))
     if check is not None:
         check.items(items, 0)
     size, _ = slice_size(items, len(items), job.opened.flow) if items else (1, 0)
-    await _send_pieces(contact, job, items, len(items), size)
+    return await _send_pieces(contact, job, items, len(items), size)
 
 
 async def _send_slices(
     contact: Contact, job: OpenedJob, data: Any, partition: str, check: InputCheck | None
-) -> None:
+) -> OpenedJob:
     whole, others = data, None
     if isinstance(data, dict) and partition in data:
         others = {name: value for name, value in data.items() if name != partition}
@@ -62,8 +77,7 @@ async def _send_slices(
     if check is not None:
         check.partition(partition, data, others)
     if not count and job.reduce is None and library_of(data) is not None:
-        await send_job(contact, job, whole, None, check)  # only the flow knows its result's columns
-        return
+        return await send_job(contact, job, whole, None, check)  # for the result's columns
     size, task_bytes = slice_size(data, count, job.opened.flow) if count else (1, 0)
     job.opened = replace(
         job.opened,
@@ -71,18 +85,21 @@ async def _send_slices(
         others=_own(job, packed_others(others, job.opened.flow)) if others else None,
         task_bytes=task_bytes,
     )
-    await _send_pieces(contact, job, data, count, size)
+    return await _send_pieces(contact, job, data, count, size)
 
 
-async def _send_pieces(contact: Contact, job: OpenedJob, data: Any, count: int, size: int) -> None:
-    await contact.wait_to_send(job)
-    contact.open(job)
+async def _send_pieces(
+    contact: Contact, job: OpenedJob, data: Any, count: int, size: int
+) -> OpenedJob:
+    known = await _open(contact, job)
+    if known is not job:
+        return known
     for start in range(0, count, size):
         while _is_ahead(job, size):
             job.changed.clear()
             await contact.wait_changed(job)
         if job.ended is not None:
-            return
+            return job
         if not contact.may_send:
             await contact.wait_to_send(job)
         for value, length in packed_items(
@@ -90,6 +107,7 @@ async def _send_pieces(contact: Contact, job: OpenedJob, data: Any, count: int, 
         ):
             contact.send_input(job, _own(job, value), length)
     contact.send(job.input_of(None, 0, complete=True))
+    return job
 
 
 def _is_ahead(job: OpenedJob, piece: int) -> bool:

@@ -153,6 +153,14 @@ class JobRunner:
                     self._log_retry(job, lease, cause)
         for each in lost:
             self._on_lost(each)
+        for lease in leases:
+            self._check_failed(lease)
+
+    def _check_failed(self, lease: Lease) -> None:
+        """End a failed job if it has only waited for a lease whose tasks others have done."""
+        job = self.jobs.get(lease.job.plan.id)
+        if job is not None and job.failure is not None:
+            self._check_done(job)
 
     def _log_retry(self, job: RunningJob, lease: Lease, cause: str) -> None:
         opened = job.opened
@@ -178,6 +186,10 @@ class JobRunner:
         """Take a job. A client opens it again when it does not know what became of it."""
         if opened.id in self._store.table.jobs:
             self._tell(client, JobOpened(opened.id))
+            return
+        if (ending := self._ending.get(opened.id)) is not None:  # cancelled before it was stored
+            if client not in ending.followers:
+                ending.followers.append(client)
             return
         if self.is_draining and opened.id not in self.jobs:
             error = described(ServerDraining(0.0))
@@ -463,7 +475,10 @@ class JobRunner:
     def on_refused(self, refused: BatchRefused) -> None:
         """Give a batch to another worker."""
         rest_s = max(REFUSED_S, refused.retry_after_s)
-        self._scheduler.on_refused(refused.lease, self._clock() + rest_s)
+        lease = self._scheduler.leases.get(refused.lease)
+        if lease is not None:
+            self._scheduler.on_refused(refused.lease, self._clock() + rest_s)
+            self._check_failed(lease)
 
     def on_crashed(self, crashed: BatchCrashed) -> None:
         """Take in that a batch has ended its process, as if it had ended the whole worker."""
@@ -532,7 +547,7 @@ class JobRunner:
         for lease in self._scheduler.copy_stragglers(now):
             self._send(lease)
         self._tell_slots()
-        if (stuck := self._deadlocks.victim(now)) is not None:
+        if (stuck := self._deadlocks.victim(now, self._scheduler.leases.values())) is not None:
             self._end_deadlock(stuck)
         for job in self._watch.late(now):
             text = job.opened.overdue()

@@ -109,4 +109,5 @@ class RunningJob:
             requires=opened.requires,
             depth=opened.depth,
             hash_key=opened.hash_key,
+            priority=opened.priority,
         )

@@ -87,6 +87,9 @@ class Placement:
                 work.remove(worker)
             work.recount()
         worker.update()
+        for whole in self._wholes.values():
+            if whole.parts:  # each worker and each code that comes and goes would leave one
+                whole.parts = {key: part for key, part in whole.parts.items() if part.workers}
 
     def forget_unused(self, now: float) -> None:
         """Forget flows that have had no job for a while: clients can name any number of them."""

@@ -74,6 +74,7 @@ class Scheduler:
         self._workers_changed = False  # jobs may belong in other lines
         self._resting: dict[str, float] = {}  # workers that have refused, and until when
         self._suspicious: dict[str, JobTasks] = {}  # with tasks that have to run alone
+        self._reserved: list[WorkerLoad] = []  # get no other tasks, so that those can begin
 
     # --- workers ---
 
@@ -238,8 +239,8 @@ class Scheduler:
             return []
         job.work.whole.jobs -= 1
         self._suspicious.pop(job_id, None)
-        if job.waiting.count:
-            job.waiting = Spans()  # it stands in a line still, and is passed over there
+        if job.waiting.count or job.suspects.count:
+            job.waiting, job.suspects = Spans(), Spans()  # if it is in a line, it is passed over
         return self._ended(list(job.leases.values()))
 
     # --- tasks ---
@@ -250,7 +251,7 @@ class Scheduler:
             self._place_again()
         if self._resting:
             self._wake(now)
-        if self._suspicious:
+        if self._suspicious or self._reserved:
             yield from self._assign_suspects(now)
         while self._waiting and (work := self._next_work()) is not None:
             job = work.next_job()
@@ -317,7 +318,8 @@ class Scheduler:
         worker.leases[lease.number] = lease
         worker.used += slots
         worker.load += weight
-        worker.reserved = alone
+        if alone:
+            worker.alone.add(lease.number)
         worker.update()
         return lease
 
@@ -330,8 +332,7 @@ class Scheduler:
         worker.used -= lease.slots
         worker.load -= lease.weight
         worker.has_ended = True
-        if not worker.used:
-            worker.reserved = False
+        worker.alone.discard(lease.number)
         worker.update()
 
     def _ended(self, leases: list[Lease]) -> list[Lease]:
@@ -343,18 +344,20 @@ class Scheduler:
         """Run tasks alone that were at several dead workers, so that the next death tells which of
         them it was.
         """
+        reserved = []
         for job_id, job in list(self._suspicious.items()):
-            workers = self._placement.work_of(job).workers.values()
-            for worker in workers:
-                if worker.is_idle() and job.suspects.count:
+            able = [w for w in self._placement.work_of(job).workers.values() if w.takes_tasks()]
+            for worker in able:
+                if job.suspects.count and worker.running() <= 0 < worker.slots:
                     yield self._lease(job, worker, job.suspects.take(1), now, alone=True)
-            if not job.suspects.count:
-                del self._suspicious[job_id]
-            elif not any(worker.reserved for worker in workers):
-                least = min(workers, key=lambda worker: worker.used, default=None)
-                if least is not None:
-                    least.reserved = True
-                    least.update()
+            if not job.suspects.count:  # also if sending a task has failed the job
+                self._suspicious.pop(job_id, None)
+            elif able := [worker for worker in able if worker.slots]:
+                reserved.append(min(able, key=lambda w: (w.running(), not w.reserved)))
+        before, self._reserved = self._reserved, reserved
+        for worker in (*before, *reserved):
+            worker.reserved = worker in reserved
+            worker.update()
 
     def on_done(
         self, number: int, start: int, stop: int, took_s: float | None, size: int = 0
@@ -428,6 +431,9 @@ class Scheduler:
         long. The worker refuses those that have not begun. To be called several times a second.
         """
         self._placement.forget_unused(now)
+        for work in [work for work in self._waiting if not work.whole.jobs]:
+            work.take_all()  # removed jobs, which no worker has had room for
+            del self._waiting[work]
         idle = [worker for worker in self.workers.values() if worker.is_idle()]
         recalled = []
         for worker in self.workers.values():

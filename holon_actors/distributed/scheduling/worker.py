@@ -25,8 +25,8 @@ class WorkerLoad:
     """
 
     __slots__ = (
-        *("busy", "code", "draining", "extra", "flows", "has_ended", "leases", "least_weight"),
-        *("load", "members", "name", "offer", "reserved", "resting", "slots", "used"),
+        *("alone", "busy", "code", "draining", "extra", "flows", "has_ended", "leases", "load"),
+        *("least_weight", "members", "name", "offer", "reserved", "resting", "slots", "used"),
     )
 
     def __init__(self, name: str, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:
@@ -36,6 +36,7 @@ class WorkerLoad:
         self.load = 0  # the weights of all leases
         self.extra = 0  # slots that waiting tasks have freed, less those that others block
         self.leases: dict[int, Lease] = {}
+        self.alone: set[int] = set()  # the leases beside which nothing else may run
         self.members: dict[FlowWork, Member] = {}  # its place among the workers that can do a job
         self.has_ended = False  # a lease, since the scheduler has last looked for slow ones
         self.draining = False
@@ -77,16 +78,22 @@ class WorkerLoad:
 
     def is_idle(self) -> bool:
         """Return whether the worker has nothing to do, and takes tasks."""
-        return not (self.used or self.extra < 0) and self._takes_tasks() and self.slots > 0
+        return not (self.used or self.extra < 0) and self.takes_tasks() and self.slots > 0
+
+    def running(self) -> int:
+        """Return how many batches and cancelled tasks it has, but for those that wait for jobs."""
+        return len(self.leases) - self.extra
 
     def has_room(self) -> bool:
         """Return whether another batch may be sent. Short ones weigh less than a slot, so that the
         worker never waits for the next.
         """
-        has_room = self.load < SLOT * (self.slots + self.extra)
-        return has_room and not self.reserved and self._takes_tasks()
+        if self.reserved or not self.takes_tasks():
+            return False
+        return self.running() <= 0 if self.alone else self.load < SLOT * (self.slots + self.extra)
 
-    def _takes_tasks(self) -> bool:
+    def takes_tasks(self) -> bool:
+        """Return whether it may be sent tasks once it has room."""
         return not (self.draining or self.resting or self.busy)
 
     def update(self) -> None:

@@ -56,7 +56,7 @@ class BatchRunner:
         served: ServedFlow | None = None,
     ) -> None:
         """`served` runs in place of the flow that the message names."""
-        self.nesting = Nesting(message.depth)
+        self.nesting = Nesting(message.depth, message.priority)
         self._served = served
         self._stop = message.stop  # of the tasks that were not given back
         self._server = server

@@ -158,3 +158,51 @@ def test_slices_end_where_the_input_was_cut_unless_they_take_long() -> None:
         assert sum(lease.span[1] - lease.span[0] for lease in leases) == 1_000
         later = [lease for lease in leases if lease.span[0] >= 200]  # the pace is known
         assert all(lease.span[1] % 100 == 0 for lease in later) == whole
+
+
+def crash_twice(scheduler: Scheduler, job: str) -> None:
+    """Add a job whose task has to run alone."""
+    scheduler.add_job(JobPlan(id=job, flow=FLOW, count=1), 0.0)
+    for _ in range(2):
+        (lease,) = scheduler.assign(0.0)
+        scheduler.lose_lease(lease.number)
+
+
+def test_a_task_that_has_to_run_alone_begins_beside_a_task_that_waits_for_it() -> None:
+    scheduler = scheduler_of(2)
+    scheduler.add_job(JobPlan(id="parent", flow=FLOW, count=1), 0.0)
+    list(scheduler.assign(0.0))
+    crash_twice(scheduler, "child")
+    assert not list(scheduler.assign(0.0))
+    scheduler.set_slots("w1", blocked=0, waiting=1)
+    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["child"]
+
+
+def test_a_task_that_runs_alone_lets_one_other_run_while_it_waits() -> None:
+    scheduler = scheduler_of(4)
+    crash_twice(scheduler, "parent")
+    scheduler.add_job(JobPlan(id="child", flow=FLOW, count=5), 0.0)
+    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["parent"]
+    scheduler.set_slots("w1", blocked=0, waiting=1)
+    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["child"]
+
+
+def test_a_worker_that_was_kept_free_for_a_cancelled_task_gets_others() -> None:
+    scheduler = scheduler_of(2)
+    crash_twice(scheduler, "cancelled")
+    scheduler.set_slots("w1", blocked=1, waiting=0)
+    assert not list(scheduler.assign(0.0))
+    scheduler.remove_job("cancelled")
+    scheduler.add_job(JobPlan(id="next", flow=FLOW, count=1), 0.0)
+    assert [lease.job.plan.id for lease in scheduler.assign(0.0)] == ["next"]
+
+
+def test_nothing_is_kept_for_the_keys_of_workers_that_are_gone() -> None:
+    scheduler = scheduler_of()
+    job = scheduler.add_job(JobPlan(id="a", flow=FLOW, count=100, hash_key="key"), 0.0)
+    for number in range(10):
+        scheduler.add_worker(f"w{number}", 1, {FLOW: True}, 0.0)
+        (lease,) = scheduler.assign(0.0)
+        finish(scheduler, lease, 1.0)
+        scheduler.lose_worker(f"w{number}")
+    assert not job.work.whole.parts

@@ -56,7 +56,7 @@ class Cluster:
         """Workers also die by chance, but not while a task runs alone: it would be blamed."""
         if self.poison.intersection(range(*lease.span)):
             return True
-        return not lease.worker.reserved and self.rng.random() < 0.02
+        return not lease.worker.alone and self.rng.random() < 0.02
 
     def kill(self, worker: str) -> None:
         for lost in self.scheduler.lose_worker(worker):
