@@ -40,7 +40,7 @@ test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and
 # Ray may never connect in a process that has run many other tests, so its tests get their own.
 BACKENDS := tests/distributed/test_backends.py tests/distributed/test_backends_dask.py tests/distributed/test_example.py
 
-test-services: $(VENV)/.installed-dev ## run the tests with Kafka, Redis, etcd, Chromium, Dask and Ray
+test-services: $(VENV)/.installed-dev ## run the tests with Kafka, Redis, etcd, Prometheus, Chromium, Dask and Ray
 ifneq ($(SERVICE),backends)
 	$(PYTEST) --tier services --timeout 300 $(addprefix --service ,$(SERVICE)) $(addprefix --ignore ,$(BACKENDS)) $(ARGS)
 endif

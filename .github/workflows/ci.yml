@@ -29,6 +29,7 @@ jobs:
           - services kafka
           - services redis
           - services etcd
+          - services prometheus
           - services browser
           - services diagrams
           - services backends
@@ -46,6 +47,8 @@ jobs:
             3.11
           cache: pip
           cache-dependency-path: requirements-dev.txt
+      - if: contains(fromJSON('["lowest", "services redis", "services prometheus"]'), matrix.part)
+        uses: mamba-org/setup-micromamba@v2 # for the servers from conda-forge
       - if: matrix.part != 'services hosts'
         run: .ci/run ${{ matrix.part }}
       - if: matrix.part == 'services hosts' # network namespaces need root

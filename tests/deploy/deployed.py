@@ -10,29 +10,41 @@ import click
 import yaml
 
 from holon_actors.cli.main import cli
+from holon_actors.cli.options.configuration import SECRETS
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 KUBERNETES = REPOSITORY / "docs/deploy/kubernetes"
+DIRECTORIES = sorted(file.parent for file in KUBERNETES.rglob("kustomization.yaml"))
+NAMESPACE = "shop"
 SYSTEMD = REPOSITORY / "docs/deploy/systemd"
 
 Document = dict[str, Any]
 
 
-def kustomization() -> Document:
+def kustomization(directory: Path = KUBERNETES) -> Document:
     """Return the file that lists the others."""
-    found: Document = yaml.safe_load((KUBERNETES / "kustomization.yaml").read_text())
+    found: Document = yaml.safe_load((directory / "kustomization.yaml").read_text())
     return found
 
 
-def documents() -> list[Document]:
-    """Return all manifests."""
-    texts = [(KUBERNETES / name).read_text() for name in kustomization()["resources"]]
+def documents(*directories: Path) -> list[Document]:
+    """Return the manifests of these directories, or of all."""
+    texts = [
+        (directory / name).read_text()
+        for directory in directories or DIRECTORIES
+        for name in kustomization(directory)["resources"]
+    ]
     return [each for text in texts for each in yaml.safe_load_all(text)]
 
 
-def workloads() -> list[Document]:
+def workloads(*directories: Path) -> list[Document]:
     """Return the manifests that have pods."""
-    return [each for each in documents() if "template" in each.get("spec", {})]
+    return [each for each in documents(*directories) if "template" in each.get("spec", {})]
+
+
+def directory_of(workload: Document) -> Path:
+    """Return the directory whose kustomization has a workload."""
+    return next(each for each in DIRECTORIES if workload in workloads(each))
 
 
 def container_of(workload: Document) -> Document:
@@ -43,9 +55,10 @@ def container_of(workload: Document) -> Document:
 
 def environment_of(workload: Document, pod: str) -> dict[str, str]:
     """Return the environment of a container, as a pod of that name has it."""
+    fields = {"metadata.name": pod, "metadata.namespace": NAMESPACE}
     values: dict[str, str] = {}
     for each in container_of(workload)["env"]:
-        value = each.get("value", pod)
+        value = each.get("value") or fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
         for name, known in values.items():
             value = value.replace(f"$({name})", known)
         values[each["name"]] = value
@@ -65,3 +78,5 @@ def _named(command: click.Command) -> Iterator[tuple[str, click.Parameter]]:
             yield flag, parameter
         if isinstance(parameter.envvar, str):
             yield parameter.envvar, parameter
+            if SECRETS.intersection(parameter.opts):
+                yield f"{parameter.envvar}_FILE", parameter

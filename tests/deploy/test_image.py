@@ -8,7 +8,7 @@ import shlex
 import tomllib
 
 from holon_actors.cli.main import COMMANDS
-from tests.deploy.deployed import REPOSITORY, container_of, workloads
+from tests.deploy.deployed import DIRECTORIES, REPOSITORY, container_of, kustomization, workloads
 
 DOCKERFILE = (REPOSITORY / "Dockerfile").read_text().replace("\\\n", "")
 PROJECT = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())
@@ -23,6 +23,15 @@ def test_signals_reach_the_command() -> None:
     assert json.loads(entry) == ["holon"]
     assert "holon" in PROJECT["project"]["scripts"]
     assert {container_of(each)["args"][0] for each in workloads()} <= COMMANDS.keys()
+
+
+def test_it_has_every_extra_that_a_command_can_ask_for() -> None:
+    (extras,) = re.findall(r'pip install .*"\.\[(.*)\]"', DOCKERFILE)
+    sources = (file.read_text() for file in (REPOSITORY / "holon_actors").rglob("*.py"))
+    asked = {name for text in sources for name in re.findall(r'MissingExtra\(\s*"(\w+)"', text)}
+    assert {"http", "grpc", "kafka", "redis", "viz"} <= asked
+    offered = PROJECT["project"]["optional-dependencies"].keys()
+    assert asked - {"testing"} <= set(extras.split(",")) <= offered
 
 
 def test_it_runs_as_the_user_of_the_pods() -> None:
@@ -47,3 +56,7 @@ def test_the_package_is_built_from_what_is_copied() -> None:
     needed = {PROJECT["project"]["readme"], *PROJECT["project"]["license-files"], *wheel}
     copied = " ".join(arguments_of("COPY")).split()
     assert {name.partition("/")[0] for name in needed} <= set(copied)
+
+
+def test_all_manifests_use_the_same_image() -> None:
+    assert all(kustomization(each)["images"] == kustomization()["images"] for each in DIRECTORIES)

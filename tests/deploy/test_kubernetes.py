@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import re
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from holon_actors import Engine
 from holon_actors.cli.options.params import DURATION
 from holon_actors.flows.loading import load_flows
 from tests.deploy.deployed import (
+    DIRECTORIES,
     KUBERNETES,
+    NAMESPACE,
     Document,
     container_of,
+    directory_of,
     documents,
     environment_of,
     kustomization,
@@ -44,12 +49,16 @@ def test_the_command_has_the_settings(workload: Document) -> None:
     known = settings_of(command)
     ours = {name for name in environment_of(workload, "pod") if name.startswith("HOLON_")}
     assert ours
-    assert ours | {flag for flag in arguments if flag.startswith("-")} <= known.keys()
+    flags = {each.partition("=")[0] for each in arguments if each.startswith("-")}
+    assert ours | flags <= known.keys()
 
 
 @each_workload
 def test_a_drain_ends_before_kubernetes_kills_the_pod(workload: Document) -> None:
-    drain = DURATION.convert(environment_of(workload, "pod")["HOLON_DRAIN_TIMEOUT"], None, None)
+    values = environment_of(workload, "pod")
+    waits = ("HOLON_DRAIN_DELAY", "HOLON_DRAIN_TIMEOUT")
+    drain = sum(DURATION.convert(values[name], None, None) for name in waits if name in values)
+    assert drain
     grace_s = workload["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
     assert grace_s >= drain + 10
 
@@ -59,10 +68,16 @@ def test_ports_are_those_that_the_command_listens_at(workload: Document) -> None
     container, values = container_of(workload), environment_of(workload, "pod")
     ports = {each["name"]: each["containerPort"] for each in container["ports"]}
     listening = {"health": values["HOLON_HEALTH"], "holon": values.get("HOLON_BIND")}
+    after = dict(pairwise(container["args"]))
+    listening |= {"http": after.get("--http"), "grpc": after.get("--grpc")}
     found = {name: int(text.rpartition(":")[2]) for name, text in listening.items() if text}
     assert ports == found
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
         assert container[probe]["httpGet"]["port"] in ports
+    assert workload["spec"]["template"]["metadata"]["annotations"] == {
+        "prometheus.io/scrape": "true",
+        "prometheus.io/port": str(ports["health"]),
+    }
 
 
 @each_workload
@@ -92,11 +107,13 @@ def test_folders_in_settings_are_mounted(workload: Document) -> None:
 
 @each_workload
 def test_mounted_files_come_from_the_generators(workload: Document) -> None:
-    generated = kustomization()["secretGenerator"] + kustomization()["configMapGenerator"]
+    listed = kustomization(directory_of(workload))
+    generated = listed["secretGenerator"] + listed["configMapGenerator"]
     files = {each["name"]: {Path(path).name for path in each["files"]} for each in generated}
     spec, container = workload["spec"]["template"]["spec"], container_of(workload)
     folders = {each["name"]: each["mountPath"] for each in container["volumeMounts"]}
-    values = {*environment_of(workload, "pod").values(), *container["args"]}
+    values = {*environment_of(workload, "pod").values()}
+    values |= {each.partition(":")[0] for each in container["args"]}
     for volume in spec["volumes"]:
         source = volume.get("secret", volume.get("configMap", {}))
         name = source.get("secretName", source.get("name"))
@@ -106,19 +123,36 @@ def test_mounted_files_come_from_the_generators(workload: Document) -> None:
 
 
 def test_coordinators_and_workers_know_the_addresses_of_all_pods() -> None:
-    (coordinators,) = (each for each in workloads() if each["kind"] == "StatefulSet")
-    (workers,) = (each for each in workloads() if each["kind"] == "Deployment")
-    (service,) = (each for each in documents() if each["kind"] == "Service")
+    coordinators, workers = workloads(KUBERNETES)
+    (service,) = (each for each in documents(KUBERNETES) if each["kind"] == "Service")
     name, spec = coordinators["metadata"]["name"], coordinators["spec"]
     assert spec["serviceName"] == service["metadata"]["name"]
     assert service["spec"]["publishNotReadyAddresses"]
     pods = [f"{name}-{number}" for number in range(spec["replicas"])]
     advertised = [environment_of(coordinators, pod)["HOLON_ADVERTISE"] for pod in pods]
     (port,) = service["spec"]["ports"]
-    assert advertised == [f"tcp://{pod}.{spec['serviceName']}:{port['port']}" for pod in pods]
+    domain = f"{spec['serviceName']}.{NAMESPACE}"  # which clients of all namespaces can resolve
+    assert advertised == [f"tcp://{pod}.{domain}:{port['port']}" for pod in pods]
     assert re.split(", *", environment_of(coordinators, pods[0])["HOLON_MEMBERS"]) == advertised
     joined = re.split(", *", environment_of(workers, "worker")["HOLON_JOIN"])
     assert joined == [f"{address}?peer=coordinator" for address in advertised]
+
+
+def test_the_patch_for_existing_groups_has_the_addresses_without_the_namespace() -> None:
+    patch = yaml.safe_load((KUBERNETES / "short-names.yaml").read_text())
+    coordinators, _ = workloads(KUBERNETES)
+    assert name_of(patch) == name_of(coordinators)
+    assert container_of(patch)["name"] == container_of(coordinators)["name"]
+    patched, values = environment_of(patch, "pod"), environment_of(coordinators, "pod")
+    for name in ("HOLON_ADVERTISE", "HOLON_MEMBERS"):
+        assert patched[name] == values[name].replace(f".{NAMESPACE}:", ":")
+
+
+def test_services_lead_to_ports_of_their_pods() -> None:
+    for service in (each for each in documents() if each["kind"] == "Service"):
+        (workload,) = (each for each in workloads() if each["metadata"] == service["metadata"])
+        names = {each["name"] for each in container_of(workload)["ports"]}
+        assert {each["targetPort"] for each in service["spec"]["ports"]} == names - {"health"}
 
 
 def test_selectors_and_targets_find_pods() -> None:
@@ -132,7 +166,8 @@ def test_selectors_and_targets_find_pods() -> None:
         assert target is None or (target["kind"], target["name"]) in names
 
 
-async def test_the_flows_of_the_workers_run() -> None:
-    (flow,) = load_flows(str(KUBERNETES / "flows.py")).values()
+@pytest.mark.parametrize("directory", DIRECTORIES, ids=lambda each: each.name)
+async def test_the_flows_run(directory: Path) -> None:
+    (flow,) = load_flows(str(directory / "flows.py")).values()
     async with Engine() as engine:
         assert await engine.execute(flow, "a few words") == 3

@@ -13,23 +13,31 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
+import pytest
+from redis.asyncio import Redis
+
 from holon_actors import Curve
 from holon_actors.cli.commands.keygen import command as keygen
 from holon_actors.distributed import CoordinatorClient
+from holon_actors.integrations.grpc import GrpcClient
+from holon_actors.integrations.http import HttpClient
 from tests.deploy.deployed import (
     KUBERNETES,
     REPOSITORY,
     Document,
     container_of,
+    directory_of,
     environment_of,
     kustomization,
     workloads,
 )
+from tests.deploy.probing import wait_for_readiness
 from tests.mesh.processes import START
 from tests.support import web
 from tests.support.ports import free_ports
+from tests.support.services.redis import RedisServer
 
-COORDINATORS, WORKERS = workloads()
+COORDINATORS, WORKERS = workloads(KUBERNETES)
 
 
 def mount(folder: Path, files: list[Path]) -> None:
@@ -55,6 +63,14 @@ class Deployed:
         for each in kustomization()["secretGenerator"]:
             mount(folder / each["name"], [folder / file for file in each["files"]])
 
+    def add_secret(self, directory: Path, text: str) -> None:
+        """Create the secret of an application, which has one file."""
+        (secret,) = kustomization(directory)["secretGenerator"]
+        (file,) = (self.folder / each for each in secret["files"])
+        file.parent.mkdir()
+        file.write_text(f"{text}\n")
+        mount(self.folder / secret["name"], [file])
+
     def pick_ports(self) -> list[str]:
         """Choose a port for each coordinator, and return their addresses."""
         count, name = COORDINATORS["spec"]["replicas"], COORDINATORS["metadata"]["name"]
@@ -64,9 +80,9 @@ class Deployed:
     def here(self, text: str, pod: str, folders: dict[str, Path]) -> str:
         """Return a setting as it is on this machine."""
         for name, port in self.ports.items():
-            text = re.sub(rf"{name}\.[\w-]+:\d+", f"127.0.0.1:{port}", text)
+            text = re.sub(rf"{name}\.[\w.-]+:\d+", f"127.0.0.1:{port}", text)
         text = text.replace("0.0.0.0:7400", f"127.0.0.1:{self.ports.get(pod, 0)}")
-        text = text.replace("0.0.0.0:8080", "127.0.0.1:0")
+        text = re.sub(r"0\.0\.0\.0:\d+", "127.0.0.1:0", text)
         for mounted, folder in folders.items():
             if f"{text}/".startswith(f"{mounted}/"):
                 return f"{folder}{text.removeprefix(mounted)}"
@@ -74,7 +90,7 @@ class Deployed:
 
     async def start(self, workload: Document, pod: str) -> tuple[Process, dict[str, Any]]:
         """Start the container of a pod. Returns it with what it has printed when it was up."""
-        sources = {"flows": KUBERNETES, "data": self.folder / pod, "tmp": self.folder}
+        sources = {"flows": directory_of(workload), "data": self.folder / pod, "tmp": self.folder}
         for volume in workload["spec"]["template"]["spec"]["volumes"]:
             if "secret" in volume:
                 sources[volume["name"]] = self.folder / volume["secret"]["secretName"]
@@ -119,12 +135,53 @@ async def test_a_job_runs_on_what_the_manifests_start(tmp_path: Path) -> None:
         keys = Curve(tmp_path / "keys/client.key_secret", authorized=tmp_path / "holon-known-keys")
         async with CoordinatorClient(addresses, security=keys) as client:
             assert await client.execute("count_words", "a few words") == 3
+        assert await asyncio.to_thread(web.get, f"{pods[-1][1]['health']}/readyz") == (200, "ok\n")
         metric = metric_of_the_autoscaler()
         pages = [await asyncio.to_thread(web.get, f"{said['health']}/metrics") for _, said in pods]
         assert sum(f"\n{metric} 0\n" in text for _, text in pages) == 1  # the leader's
         for process, _ in reversed(pods):
             code, log = await ended(process)
             assert code == 0, log
+
+
+async def test_the_server_takes_calls_with_a_token_also_during_the_drain_delay(
+    tmp_path: Path,
+) -> None:
+    (server,) = workloads(KUBERNETES / "serve")
+    async with AsyncExitStack() as running:
+        deployed = Deployed(tmp_path, running)
+        deployed.add_secret(KUBERNETES / "serve", "a-token")
+        bearer = {"authorization": "Bearer a-token"}
+        process, said = await deployed.start(server, "server-x")
+        running.callback(process.kill)  # instead of waiting for the rest of the delay
+        assert (await asyncio.to_thread(web.get, f"{said['http']}/metrics"))[0] == 401
+        await wait_for_readiness(said["health"], "ok")
+        async with GrpcClient(said["grpc"], metadata=bearer) as other:
+            assert await other.call("count_words", {"text": "two words"}) == 2
+        async with HttpClient(said["http"], headers=bearer) as client:
+            process.terminate()
+            await wait_for_readiness(said["health"], "draining")
+            assert await client.call("/count_words", "a few words") == 3
+
+
+@pytest.mark.services("redis")
+async def test_the_consumer_writes_the_result_of_an_entry(tmp_path: Path) -> None:
+    (consumer,) = workloads(KUBERNETES / "consume")
+    async with AsyncExitStack() as running:
+        server = RedisServer(tmp_path)
+        running.callback(server.stop)
+        await asyncio.to_thread(server.start)
+        client = await running.enter_async_context(Redis.from_url(server.url))
+        deployed = Deployed(tmp_path, running)
+        deployed.add_secret(KUBERNETES / "consume", server.url)
+        process, said = await deployed.start(consumer, "consumer-x")
+        await wait_for_readiness(said["health"], "ok")
+        await client.xadd("texts", {"data": '"a few words"'})
+        while not (results := await client.xrange("counts")):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        assert [fields[b"data"] for _, fields in results] == [b"3"]
+        code, log = await ended(process)
+        assert code == 0, log
 
 
 def metric_of_the_autoscaler() -> str:

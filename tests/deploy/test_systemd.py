@@ -37,7 +37,8 @@ def test_systemd_accepts_it(unit: Path, tmp_path: Path) -> None:
 @each_unit
 def test_the_command_has_the_settings(unit: Path) -> None:
     (command,) = re.findall(r"^ExecStart=\S+/holon (\S+)", unit.read_text(), re.MULTILINE)
-    assert settings_in(unit).keys() <= settings_of(command).keys()
+    flags = set(re.findall(r" (--[\w-]+)", unit.read_text()))
+    assert settings_in(unit).keys() | flags <= settings_of(command).keys()
 
 
 @each_unit

@@ -25,7 +25,10 @@ from tests.support.soak import SOAK
 TESTS = Path(__file__).parents[1]
 
 TIERS = ("quick", "system", "services")
-SERVICES = ("kafka", "redis", "etcd", "browser", "diagrams", "backends", "hosts", "model")
+SERVICES = (
+    *("kafka", "redis", "etcd", "prometheus"),
+    *("browser", "diagrams", "backends", "hosts", "model"),
+)
 
 SYSTEM_DIRECTORIES = (
     "actors/process",

@@ -50,13 +50,17 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - { name: HOLON_BIND, value: "tcp://0.0.0.0:7400" }
-            - { name: HOLON_ADVERTISE, value: "tcp://$(POD_NAME).holon-coordinator:7400" }
+            # The members of the group are named after these addresses: do not change them later.
+            - name: HOLON_ADVERTISE
+              value: tcp://$(POD_NAME).holon-coordinator.$(POD_NAMESPACE):7400
             - name: HOLON_MEMBERS
               value: >-
-                tcp://holon-coordinator-0.holon-coordinator:7400,
-                tcp://holon-coordinator-1.holon-coordinator:7400,
-                tcp://holon-coordinator-2.holon-coordinator:7400
+                tcp://holon-coordinator-0.holon-coordinator.$(POD_NAMESPACE):7400,
+                tcp://holon-coordinator-1.holon-coordinator.$(POD_NAMESPACE):7400,
+                tcp://holon-coordinator-2.holon-coordinator.$(POD_NAMESPACE):7400
             - { name: HOLON_DATA_DIR, value: /data/jobs }
             - { name: HOLON_SECURITY, value: /keys/own/coordinator.key_secret }
             - { name: HOLON_AUTHORIZED, value: /keys/known }

@@ -6,6 +6,9 @@ resources:
   - namespace.yaml
   - coordinator.yaml
   - worker.yaml
+# For coordinators whose volumes were created with the manifests of 0.2.0 or earlier:
+# patches:
+#   - path: short-names.yaml
 images:
   - name: holon
     newName: registry.example/holon # the registry that you pushed the image to

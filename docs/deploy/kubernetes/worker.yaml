@@ -11,6 +11,7 @@ spec: # no `replicas` here: the autoscaler sets it
   template:
     metadata:
       labels: { app.kubernetes.io/name: holon-worker }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8080" }
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -28,12 +29,14 @@ spec: # no `replicas` here: the autoscaler sets it
           env:
             - name: HOLON_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             # Workers connect to the coordinators, so they need no stable address.
             - name: HOLON_JOIN
               value: >-
-                tcp://holon-coordinator-0.holon-coordinator:7400?peer=coordinator,
-                tcp://holon-coordinator-1.holon-coordinator:7400?peer=coordinator,
-                tcp://holon-coordinator-2.holon-coordinator:7400?peer=coordinator
+                tcp://holon-coordinator-0.holon-coordinator.$(POD_NAMESPACE):7400?peer=coordinator,
+                tcp://holon-coordinator-1.holon-coordinator.$(POD_NAMESPACE):7400?peer=coordinator,
+                tcp://holon-coordinator-2.holon-coordinator.$(POD_NAMESPACE):7400?peer=coordinator
             - { name: HOLON_CONCURRENCY, value: "2" } # match the CPUs in `resources`
             # For CPU-bound flows, which would share one core as threads:
             # - { name: HOLON_ISOLATION, value: process }
@@ -85,6 +88,7 @@ metadata:
   name: holon-worker
 spec:
   maxUnavailable: 25%
+  unhealthyPodEvictionPolicy: AlwaysAllow # no worker is ready while the coordinators are away
   selector:
     matchLabels: { app.kubernetes.io/name: holon-worker }
 ---

@@ -1,0 +1,9 @@
+"""The flows that the server offers. Replace them with your own."""
+
+from holon_actors import flow
+
+
+@flow
+def count_words(text: str) -> int:
+    """Return the number of words in a text."""
+    return len(text.split())
