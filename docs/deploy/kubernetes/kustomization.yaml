@@ -6,7 +6,7 @@ resources:
   - namespace.yaml
   - coordinator.yaml
   - worker.yaml
-# For coordinators whose volumes were created with the manifests of 0.2.0 or earlier:
+# For an existing group whose addresses have no namespace (see docs/deploy.md):
 # patches:
 #   - path: short-names.yaml
 images:
