@@ -75,6 +75,9 @@ def command(
     if some had to be cancelled. Those are redelivered to another member of the group.
     """
     source = source_of(options)
+    for name, stream in (("output", output), ("dlq", dlq)):
+        if stream is None and options[f"{name}_maxlen"] is not None:
+            raise click.UsageError(f"--{name}-maxlen requires --{name}")
     flow = flow_to_call(target)
     shared: dict[str, Any] = {
         "flow": flow,

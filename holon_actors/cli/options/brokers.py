@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.options.configuration import option, strongest
@@ -126,8 +127,8 @@ _KAFKA = Broker(
 def _redis_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncContextManager[Server]:
     from holon_actors.integrations.redis import RedisStreamConsumer  # noqa: PLC0415  # an extra
 
-    min_idle = source.options["min_idle"]
-    return RedisStreamConsumer(**_redis_arguments(source), min_idle=min_idle, **shared)
+    own = {name: source.options[name] for name in _REDIS.own_flags}
+    return RedisStreamConsumer(**_redis_arguments(source), **own, **shared)
 
 
 def _redis_dead_letters(source: Source, dlq: str) -> DeadLetters:
@@ -157,7 +158,20 @@ _REDIS = Broker(
             metavar="DURATION",
             help="Claim pending entries that have been idle for this long (Redis only).",
         ),
+        click.option(
+            "--output-maxlen",
+            type=click.IntRange(min=1),
+            metavar="N",
+            help="Keep only the newest N entries in the --output stream (Redis only).",
+        ),
+        click.option(
+            "--dlq-maxlen",
+            type=click.IntRange(min=1),
+            metavar="N",
+            help="Keep only the newest N entries in the --dlq stream (Redis only).",
+        ),
     ),
+    own_flags=("min_idle", "output_maxlen", "dlq_maxlen"),
     consumer=_redis_consumer,
     dead_letters=_redis_dead_letters,
 )
@@ -194,9 +208,10 @@ def source_of(options: Mapping[str, Any]) -> Source:
     selects one.
     """
     broker = _selected(options)
+    origin_of = click.get_current_context().get_parameter_source
     for other in BROKERS:
         for flag in other.own_flags:
-            if other is not broker and options.get(flag):
+            if other is not broker and origin_of(flag) is ParameterSource.COMMANDLINE:
                 raise click.UsageError(f"--{flag.replace('_', '-')} is for {other.title} only")
 
     return Source(

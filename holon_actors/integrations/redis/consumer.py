@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import os
-import socket
 from functools import partial
 from typing import Any
 
+from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.settings import (
     ConsumerSettings,
@@ -14,10 +13,12 @@ from holon_actors.integrations.consuming.settings import (
     warn_of_own_letters,
 )
 from holon_actors.integrations.redis.connection import connect
-from holon_actors.integrations.redis.source import RedisSource
+from holon_actors.integrations.redis.membership import Membership
+from holon_actors.integrations.redis.source import RedisSource, StreamSettings
+from holon_actors.integrations.redis.stream import retry_stream
 from holon_actors.runtime import Engine, PriorityLevel
 from holon_actors.serving import IdempotencyStore
-from holon_actors.typed_values.setting_checks import check_seconds
+from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 
 __all__ = ["RedisStreamConsumer"]
 
@@ -29,8 +30,10 @@ class RedisStreamConsumer(Consumer):
     entry that fails `max_attempts` times goes to the dead-letter stream `dlq`; without `dlq` it is
     retried forever. Entries of dead consumers are claimed after `min_idle` seconds.
 
-    - `consumer`: the consumer's name in the group; by default derived from host and process.
+    - `consumer`: the consumer's name in the group; by default a unique one.
     - `output`: the stream for results, which go into the field `data`.
+    - `output_maxlen`, `dlq_maxlen`: the maximum number of entries in those streams. A new entry
+      deletes the oldest one, even if nobody has read it. By default there is no limit.
     - `format`: the format of inputs and results: "json", "msgpack" or "bytes".
     - `concurrency`: the number of entries that are processed concurrently.
     - `timeout`: the flow's time limit, in seconds.
@@ -49,6 +52,8 @@ class RedisStreamConsumer(Consumer):
         consumer: str | None = None,
         output: str | None = None,
         dlq: str | None = None,
+        output_maxlen: int | None = None,
+        dlq_maxlen: int | None = None,
         format: FormatName = "json",  # noqa: A002  # the name that users expect
         max_attempts: int = 5,
         max_deliveries: int | None = None,
@@ -60,6 +65,8 @@ class RedisStreamConsumer(Consumer):
         idempotency_store: IdempotencyStore | None = None,
     ) -> None:
         check_seconds("min_idle", min_idle)
+        _check_maxlen("output", output, output_maxlen)
+        _check_maxlen("dlq", dlq, dlq_maxlen)
         warn_of_own_letters(dlq, stream)
         settings = ConsumerSettings.of(
             flow,
@@ -76,17 +83,30 @@ class RedisStreamConsumer(Consumer):
         super().__init__(settings, engine, idempotency_store)
         connect(url, "RedisStreamConsumer")  # a wrong address is refused here; nothing is sent yet
         self._url = url
-        self._place = stream, group, consumer or f"{socket.gethostname()}-{os.getpid()}"
-        self._is_named = consumer is not None
-        self._targets: dict[str, Any] = {"output": output, "letters": dlq}
-        self._min_idle_s = min_idle
+        self._name = consumer
+        self._member: Membership | None = None  # from the start on: a fork may come before that
+        self._streams = StreamSettings(
+            stream=stream,
+            retries=retry_stream(stream, group, url),
+            group=group,
+            output=output,
+            output_maxlen=output_maxlen,
+            letters=dlq,
+            letters_maxlen=dlq_maxlen,
+            min_idle_s=min_idle,
+            slots=concurrency,
+            runs_once=settings.runs_once,
+        )
 
     def _make_source(self) -> RedisSource:
-        return RedisSource(
-            partial(connect, self._url, "RedisStreamConsumer"),
-            *self._place,
-            is_named=self._is_named,
-            min_idle_s=self._min_idle_s,
-            slots=self._settings.concurrency,
-            **self._targets,
-        )
+        self._member = self._member or Membership(self._name)
+        client = partial(connect, self._url, "RedisStreamConsumer")
+        return RedisSource(client, self._streams, self._member)
+
+
+def _check_maxlen(name: str, stream: str | None, maxlen: int | None) -> None:
+    if maxlen is None:
+        return
+    check_integer(f"RedisStreamConsumer({name}_maxlen)", maxlen, 1)
+    if stream is None:
+        raise ConfigError(f"RedisStreamConsumer: {name}_maxlen requires {name}")

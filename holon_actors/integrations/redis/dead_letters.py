@@ -25,7 +25,7 @@ class RedisDeadLetters:
         self._stream = stream
         self._group = group
         self._letters = dlq
-        self._retries = retry_stream(stream, group)
+        self._retries = retry_stream(stream, group, url)
 
     async def read(self, limit: int | None = None) -> Sequence[DeadLetter]:
         """Return the dead letters, oldest first."""

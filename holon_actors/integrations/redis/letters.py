@@ -27,8 +27,11 @@ def letter_fields(settled: Settled, stream: str, group: str) -> Fields:
         _PREFIX + name if _TAKEN.fullmatch(name) else name: value
         for name, value in entry.fields.items()
     }
+    reason = settled.reason or ""
+    if b"data" not in entry.fields:  # that suits a flow without required parameters
+        reason = f"the field 'data' is missing, so the flow had no input: {reason}"
     own = {
-        b"error": (settled.reason or "").encode("utf-8", "replace"),
+        b"error": reason.encode("utf-8", "replace"),
         b"deliveries": str(settled.message.attempts).encode(),
         b"source": stream.encode(),
         b"group": group.encode(),

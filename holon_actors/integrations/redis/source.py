@@ -5,27 +5,59 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.connection import disconnect, error_kinds
 from holon_actors.integrations.redis.letters import letter_fields, original_fields
-from holon_actors.integrations.redis.stream import Entry, GroupReader, retry_stream
+from holon_actors.integrations.redis.losses import LossCheck
+from holon_actors.integrations.redis.membership import (
+    Membership,
+    claimable,
+    is_generated,
+    released_counts,
+)
+from holon_actors.integrations.redis.refusals import (
+    is_group_missing,
+    is_not_permitted,
+    is_temporary,
+    refusal,
+)
+from holon_actors.integrations.redis.stream import Entry, GroupReader, Key, Pending
 
 if TYPE_CHECKING:
     from redis.asyncio import Redis
 
-__all__ = ["RedisSource"]
+__all__ = ["RedisSource", "StreamSettings"]
 
 WAIT_MS = 1_000  # for new entries: less than a connection waits for an answer
 LAG_S = 5.0
+OUTAGE_S = 8.0  # without a response, though the client has hidden any error; more than `LAG_S`
 IDLE_MIN_S = 0.05  # with less, renewals would keep the consumer and the server busy
 
 _logger = logging.getLogger("holon_actors")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StreamSettings:
+    """The keys and limits of a consumer."""
+
+    stream: str
+    retries: str  # the stream with replayed dead letters
+    group: str
+    output: str | None
+    output_maxlen: int | None
+    letters: str | None
+    letters_maxlen: int | None
+    min_idle_s: float
+    slots: int
+    runs_once: bool
 
 
 class RedisSource:
@@ -35,132 +67,264 @@ class RedisSource:
     """
 
     def __init__(
-        self,
-        connect: Callable[[], Redis],
-        stream: str,
-        group: str,
-        consumer: str,
-        *,
-        is_named: bool,
-        output: str | None,
-        letters: str | None,
-        min_idle_s: float,
-        slots: int,
+        self, connect: Callable[[], Redis], settings: StreamSettings, member: Membership
     ) -> None:
-        self.name = f"stream {stream}"
+        self.name = f"stream {settings.stream}"
         self.away = error_kinds()
         self.lag: int | None = None
         self.last_answer: float | None = None
         self._connect = connect
         self._client = client = connect()
-        self._stream = stream
-        self._reader = GroupReader(client, (stream, retry_stream(stream, group)), group, consumer)
-        self._is_named = is_named  # by the user: the next consumer has the same name
-        self._output = output
-        self._letters = letters
-        self._min_idle_s = max(min_idle_s, IDLE_MIN_S)
-        self._held_max = 2 * slots
-        self._held: dict[Message, Entry] = {}
-        self._keeping: asyncio.Task[None] | None = None
+        self._settings = settings
+        self._member = member
+        streams = settings.stream, settings.retries
+        self._reader = GroupReader(client, streams, settings.group, member.name)
+        self._losses = LossCheck(client, settings.stream, settings.group, self._note_lost)
+        self._min_idle_s = max(settings.min_idle_s, IDLE_MIN_S)
+        self._session: Session | None = None
+        self._held: dict[Key, Message] = {}
+        self._reserved: Entry | None = None  # it runs alone next; its attempt is not counted yet
+        self._runs_alone = False
+        self._keeping: asyncio.Task[None] | None = None  # from the end of `open` on
+        self._has_failed = False  # since the last response
+        self._is_group_missing = False
+        self._is_flushed = False
         self._claim_at = 0.0
+        self._sweep_at = 0.0
         self._lag_at = 0.0
-        self._own: list[Entry] = []
+
+    # --- opening ---
 
     async def open(self, session: Session) -> None:
-        """Make the group. Raises `ConfigError` if Redis rejected the login, or the name is that of
-        something else.
+        """Create the group. Raises `ConfigError` if Redis rejected the login, a permission is
+        missing, or the name is that of something else.
         """
-        from redis import exceptions  # noqa: PLC0415  # an extra, which is there
+        from redis.exceptions import AuthenticationError  # noqa: PLC0415  # an extra
 
+        self._session = session
         try:
             await self._reader.create_groups()
-        except (exceptions.AuthenticationError, exceptions.NoPermissionError) as error:
+            await self._reader.check_commands()
+            await self._check_targets()
+            await self._release_own(self._member.attempted)
+        except AuthenticationError as error:
             raise ConfigError(f"{self.name}: Redis rejected the login: {error}") from error
-        except self.away:
+        except (BrokerRefused, *self.away) as error:
+            if isinstance(error, BrokerRefused) and not is_temporary(error):
+                raise ConfigError(f"{self.name}: {error}") from error
+            self._has_failed = True
             raise
-        except exceptions.ResponseError as error:
-            if str(error).startswith("CLUSTERDOWN"):  # a plain client of redis-py 5 has no class
-                raise ConnectionError(str(error)) from error
-            raise ConfigError(f"{self.name}: {error}") from error
-        self._own = await self._reader.read_own()
         self._note_answer()
         if self._keeping is None:
             self._keeping = asyncio.get_running_loop().create_task(self._keep())
 
-    async def read(self, session: Session) -> Sequence[Message]:
-        """See `Source`. Takes new entries and those of dead consumers in turns: neither starves."""
-        from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
-
-        room = self._held_max - len(self._held) if session.has_room else 0
-        try:
-            if room <= 0:
-                await session.wait_for_change(WAIT_MS / 1000)
-                await self._measure_lag()  # also shows whether the server answers
-                return []
-            found = self._own[:room] or await self._read(room)
-        except ResponseError as error:
-            if "NOGROUP" not in str(error) and "no such key" not in str(error):
-                raise
-            await self._reader.create_groups()  # it has gone with the data
-            return []
-        del self._own[: len(found)]
-        messages = []
-        for entry in found:
-            if entry.stream != self._stream:  # a letter that was given back
-                entry = replace(entry, fields=original_fields(entry.fields))
-            message = _message_of(entry)
-            self._held[message] = entry
-            messages.append(message)
-        return messages
+    async def _check_targets(self) -> None:
+        """No flow starts while its result would be refused. Dead letters may never be needed."""
+        if self._settings.output is not None:
+            await self._reader.check_target(self._settings.output)
+        if self._settings.letters is not None:
+            try:
+                await self._reader.check_target(self._settings.letters)
+            except BrokerRefused as refused:
+                if is_not_permitted(refused):
+                    _logger.warning("%s: dead letters cannot be written: %s", self.name, refused)
 
     async def probe(self) -> None:
         """See `Source`. In a cluster, the key leads to the server that has the stream."""
         client = self._connect()
         try:
-            await client.exists(self._stream)
+            await client.exists(self._settings.stream)
         finally:
             await disconnect(client)
 
-    def _note_answer(self) -> None:
-        self.last_answer = asyncio.get_running_loop().time()
+    # --- reading ---
 
-    async def _measure_lag(self) -> None:
-        now = asyncio.get_running_loop().time()
-        if now >= self._lag_at:
-            self.lag = await self._reader.lag()
-            self._lag_at = now + LAG_S
-            self._note_answer()
+    async def read(self, session: Session) -> Sequence[Message]:
+        """See `Source`. Takes new entries and those of dead consumers in turns: neither starves."""
+        try:
+            if self._is_group_missing:
+                await self._reader.create_groups()
+                self._is_group_missing = False
+            return await self._accept(await self._read(session))
+        except (BrokerRefused, *self.away) as error:
+            if not (isinstance(error, BrokerRefused) and is_group_missing(error)):
+                self._has_failed = True
+                raise
+        await self._note_missing_groups()
+        return []
 
-    async def _read(self, room: int) -> list[Entry]:
-        await self._measure_lag()
+    async def _read(self, session: Session) -> list[Entry]:
         now = asyncio.get_running_loop().time()
+        await self._measure_lag(now)  # also shows whether the server answers
+        if now >= self._sweep_at:
+            await self._release_unreceived()
+            self._sweep_at = now + self._min_idle_s / 4
+        is_idle = not (session.is_busy or session.intake.count(self._settings.stream))
+        self._runs_alone = self._runs_alone and not is_idle
+        if self._reserved is not None and is_idle:
+            return await self._deliver_reserved(self._reserved)
+        room = self._room(session)
+        if room <= 0:
+            await session.wait_for_change(WAIT_MS / 1000)
+            await self._losses.run_if_due(now - WAIT_MS / 1000)
+            return []
         if now >= self._claim_at:
-            found = await self._reader.claim(room, int(1000 * self._min_idle_s))
-            self._note_answer()
-            if len(found) < room:
-                self._claim_at = now + self._min_idle_s / 2
-            # After an outage, what this consumer works on may seem to be forgotten.
-            held = {(each.stream, each.id) for each in self._held.values()}
-            if found := [each for each in found if (each.stream, each.id) not in held]:
-                return found
-        wait_s = min(WAIT_MS / 1000, max(0.001, self._claim_at - now))
+            return await self._claim(room, now)
+        await self._losses.run_if_due(now)
+        wait_s = min(WAIT_MS / 1000, self._claim_at - now)
         found = await self._reader.read_new(room, max(1, int(1000 * wait_s)))
         self._note_answer()
         return found
 
+    def _room(self, session: Session) -> int:
+        if self._reserved is not None or self._runs_alone or not session.has_room:
+            return 0
+        slots, intake = self._settings.slots, session.intake
+        room = 2 * slots - len(self._held)
+        if self._settings.runs_once:  # a crash would make dead letters of entries that only wait
+            return min(room, slots - intake.under_way - intake.count(self._settings.stream))
+        return room
+
+    async def _accept(self, found: Sequence[Entry]) -> list[Message]:
+        """Return the messages of entries, without those that a failover has brought back."""
+        messages, again = [], []
+        now = asyncio.get_running_loop().time()
+        for entry in found:
+            if entry.stream != self._settings.stream:  # a letter that was given back
+                entry = replace(entry, fields=original_fields(entry.fields))
+            held = self._held.get(entry.key)
+            if held is not None and held.origin.fields == entry.fields:
+                continue
+            if self._settings.runs_once and (done := self._member.finished.outcome_of(entry, now)):
+                again.append(replace(done, written=False))
+            else:
+                messages.append(_message_of(entry, self._settings.stream))
+        if again:
+            text = "%s: Redis delivered %d finished entries again; their outcomes are written again"
+            _logger.warning(text, self.name, len(again))
+            await self.settle(again)
+        self._held.update((message.origin.key, message) for message in messages)
+        return messages
+
+    def _note_answer(self) -> None:
+        now = asyncio.get_running_loop().time()
+        is_late = self.last_answer is not None and now - self.last_answer > OUTAGE_S
+        if self._has_failed or is_late:
+            # The other members could not renew their entries either, and get the time for that.
+            self._claim_at = now + self._min_idle_s / 2
+            self._sweep_at = 0.0
+        self._has_failed = False
+        self.last_answer = now
+
+    async def _measure_lag(self, now: float) -> None:
+        if now >= self._lag_at or self._has_failed:
+            lag = await self._reader.lag()
+            self._note_answer()
+            self.lag, self._lag_at = lag, now + LAG_S
+
+    # --- entries of other consumers, and of lost responses ---
+
+    async def _claim(self, room: int, now: float) -> list[Entry]:
+        """Take over entries that nobody has renewed for `min_idle`."""
+        idle_ms, due_at = int(1000 * self._min_idle_s), self._claim_at
+        idle = await self._reader.pending(idle_ms, room + len(self._held))
+        self._note_answer()
+        if self._claim_at != due_at:  # an outage has just ended
+            return []
+        # What this consumer works on may seem to be forgotten, if renewals have failed.
+        idle = [each for each in idle if each.key not in self._held]
+        if not idle:
+            self._claim_at = now + self._min_idle_s / 2
+            return []
+        gone = await self._drop_missing([each.key for each in idle])
+        together, suspect = claimable([each for each in idle if each.key not in gone], room)
+        found = await self._reader.claim(together, idle_ms)
+        if suspect is not None:
+            reserved = await self._reader.claim([suspect], idle_ms, counts=False)
+            self._reserved = reserved[0] if reserved else None
+        await self._remove_consumers(idle)
+        return found
+
+    async def _deliver_reserved(self, entry: Entry) -> list[Entry]:
+        is_ours = await self._reader.deliver_again(entry, entry.deliveries + 1)
+        self._reserved, self._runs_alone = None, is_ours
+        return [replace(entry, deliveries=entry.deliveries + 1)] if is_ours else []
+
+    async def _remove_consumers(self, idle: Sequence[Pending]) -> None:
+        """Remove the names of ended consumers from the group, once they have no entries."""
+        for name in {each.consumer for each in idle} - {self._member.name}:
+            if is_generated(name):
+                with suppress(BrokerRefused, *self.away):  # the name stays behind, at worst
+                    await self._reader.remove_consumer(name)
+
+    async def _release_unreceived(self) -> None:
+        """Release entries that Redis has delivered in a response that never arrived. Under a name
+        from the user, a recently renewed entry may be that of another process.
+        """
+        idle_ms = int(500 * self._min_idle_s) if self._member.is_named else 0
+        known = set(self._keys())  # those that are acknowledged meanwhile are not released
+        own = await self._reader.pending(idle_ms, own=True)
+        self._note_answer()
+        if counts := released_counts([each for each in own if each.key not in known], ()):
+            await self._release(counts)
+
+    async def _release_own(self, attempted: Any) -> None:
+        await self._release(released_counts(await self._reader.pending(0, own=True), attempted))
+
+    async def _release(self, counts: dict[Key, int]) -> None:
+        gone = await self._drop_missing(list(counts))
+        await self._reader.release({key: n for key, n in counts.items() if key not in gone})
+
+    def _keys(self) -> list[Key]:
+        return [*self._held, *([self._reserved.key] if self._reserved else [])]
+
     async def _keep(self) -> None:
+        pause_s = self._min_idle_s / 3
         while True:
-            await asyncio.sleep(self._min_idle_s / 3)
+            await asyncio.sleep(pause_s)
             try:
-                await self._reader.keep([*self._held.values(), *self._own])
+                await self._reader.keep(self._keys())
+                pause_s = self._min_idle_s / 3
             except Exception as error:  # noqa: BLE001  # the entries may be taken over, at worst
-                _logger.warning("%s: entries were not renewed: %r", self.name, error)
+                if pause_s == self._min_idle_s / 3:
+                    _logger.warning("%s: entries were not renewed: %s", self.name, error)
+                pause_s = min(1.0, self._min_idle_s / 6)
+
+    # --- what Redis has lost ---
+
+    def _note_lost(self, count: int, what: str) -> None:
+        assert self._session is not None
+        self._session.note_lost(count, what)
+
+    async def _drop_missing(self, keys: Sequence[Key]) -> set[Key]:
+        """Return the pending entries that are no longer in their stream. The member whose
+        acknowledgement removes one reports it.
+        """
+        gone = await self._reader.missing(keys)
+        if count := await self._reader.acknowledge(gone):
+            self._note_lost(count, f"{count} entries were trimmed before the flow processed them")
+        return set(gone)
+
+    async def _note_missing_groups(self) -> None:
+        """Report a stream or group that has vanished. The next read creates it again."""
+        settings, missing = self._settings, await self._reader.missing_groups()
+        if not self._is_group_missing:
+            unread = self._losses.unread if settings.stream in missing else None
+            self._note_lost(
+                unread or 0,
+                f"the group {settings.group} of {' and '.join(missing) or settings.stream} has "
+                "vanished (deleted, evicted, or lost in a restart or failover); it is created "
+                "again, and starts at the first entry",
+            )
+        self._is_group_missing, self._losses.unread, self.lag = True, None, None
+
+    # --- outcomes ---
 
     async def begin_again(self, message: Message) -> bool:
         """See `Source`. Redis counts the attempts."""
-        is_ours = await self._reader.deliver_again(self._held[message])
+        is_ours = await self._reader.deliver_again(message.origin, message.attempts + 1)
         if not is_ours:
-            del self._held[message]
+            self._held.pop(message.origin.key, None)
         return is_ours
 
     def letter_refusal(self, message: Message) -> str | None:
@@ -168,33 +332,55 @@ class RedisSource:
         return None
 
     async def settle(self, done: Sequence[Settled]) -> None:
-        """See `Source`. Letters come last: if they are refused, no result is written again."""
-        letters = [each for each in done if each.reason is not None]
-        await self._settle([each for each in done if each.reason is None] if letters else done)
-        if letters:
-            await self._settle(letters)
+        """See `Source`. What Redis has accepted is acknowledged, and is not written again, though
+        it has refused others.
+        """
+        refused = await self._write([each for each in done if not each.written])
+        written = [each for each in done if each.written]
+        if self._settings.runs_once:
+            self._member.finished.add(written, asyncio.get_running_loop().time())
+        keys = [each.message.origin.key for each in written]
+        await self._reader.acknowledge(keys)
+        for key in keys:
+            self._held.pop(key, None)
+        if refused is not None:
+            raise refused
 
-    async def _settle(self, done: Sequence[Settled]) -> None:
-        due = [each for each in done if not each.written]
-        if any(map(self._target_of, due)):
-            async with self._client.pipeline(transaction=False) as commands:
-                for settled in due:
-                    target = self._target_of(settled)
-                    if target is not None:
-                        commands.xadd(target, self._fields_of(settled))
-                await commands.execute()
+    async def _write(self, due: Sequence[Settled]) -> BrokerRefused | None:
+        settings, sent, refused = self._settings, [], None
         for settled in due:
-            settled.written = True
-        await self._reader.acknowledge([each.message.origin for each in done])
-        for settled in done:
-            self._held.pop(settled.message, None)
+            target = settings.output if settled.reason is None else settings.letters
+            if target is None:
+                settled.written = True
+            else:
+                sent.append((settled, target))
+        if not sent:
+            return None
+        async with self._client.pipeline(transaction=False) as commands:
+            for settled, target in sent:
+                limit = settings.letters_maxlen if settled.reason is not None else None
+                limit = settings.output_maxlen if settled.reason is None else limit
+                commands.xadd(target, self._fields_of(settled), maxlen=limit, approximate=False)
+            responses = await commands.execute(raise_on_error=False)
+        for (settled, target), response in zip(sent, responses, strict=True):
+            settled.written = not isinstance(response, Exception)
+            if not settled.written and refused is None:
+                refused = refusal(response, "XADD", target)
+        if settings.letters_maxlen and any(s.written and s.reason is not None for s, _ in sent):
+            await self._warn_of_full_letters()
+        return refused
 
-    def _target_of(self, settled: Settled) -> str | None:
-        return self._output if settled.reason is None else self._letters
+    async def _warn_of_full_letters(self) -> None:
+        letters, limit = self._settings.letters, self._settings.letters_maxlen
+        assert letters is not None
+        with suppress(Exception):  # only the warning is missed
+            if await self._client.xlen(letters) == limit:
+                text = "%s: %s is at its limit of %d: each new dead letter deletes the oldest"
+                _logger.warning(text, self.name, letters, limit)
 
     def _fields_of(self, settled: Settled) -> dict[Any, Any]:
         if settled.reason is not None:
-            return letter_fields(settled, self._stream, self._reader.group)
+            return letter_fields(settled, self._settings.stream, self._settings.group)
         message = settled.message
         fields = message.origin.fields
         kept = {name: value for name, value in fields.items() if message.passes_on(_text(name))}
@@ -202,18 +388,42 @@ class RedisSource:
             kept[b"traceparent"] = message.traceparent
         return {**kept, b"data": settled.result or b""}
 
+    # --- closing ---
+
+    def _attempted(self) -> set[Key]:
+        """Return the entries whose last delivery counts. It does not if only the result could not
+        be written, unless the flow must not run again.
+        """
+        assert self._session is not None
+        unwritten = set() if self._settings.runs_once else set(self._session.outbox)
+        begun = {key for key, m in self._held.items() if m.has_begun and m not in unwritten}
+        return begun | ({self._reserved.key} if self._reserved else set())
+
     async def flush(self) -> None:
         """See `Source`. What is done is acknowledged already."""
         await end_tasks(self._keeping)
-        await self._reader.give_back({e.id for m, e in self._held.items() if m.has_begun})
+        if gone := await self._reader.missing(self._keys()):  # a renewal hides that from others
+            await self._reader.acknowledge(gone)
+            what = f"{len(gone)} entries were trimmed before the flow processed them"
+            self._note_lost(len(gone), what)
+            for key in gone:
+                self._held.pop(key, None)
+            if self._reserved is not None and self._reserved.key in gone:
+                self._reserved = None
+        await self._release_own(self._attempted())
+        self._is_flushed = True
 
     async def close(self) -> None:
         """Leave the group."""
         await end_tasks(self._keeping)
+        if self._keeping is not None:
+            self._member.attempted = self._attempted()
         try:
             async with asyncio.timeout(1.0):
-                if not self._is_named:
-                    await self._reader.leave()
+                if self._keeping is not None and not self._is_flushed:
+                    await self.flush()
+                if not self._member.is_named:
+                    await self._reader.remove_consumer(self._member.name)
         except Exception as error:  # noqa: BLE001  # the name of a consumer stays behind, at worst
             _logger.info("%s: the consumer could not leave its group: %r", self.name, error)
         await disconnect(self._client)
@@ -223,16 +433,18 @@ def _text(name: bytes) -> str:
     return name.decode("utf-8", "replace").lower()
 
 
-def _message_of(entry: Entry) -> Message:
+def _message_of(entry: Entry, stream: str) -> Message:
     headers = {
         _text(name): value.decode("utf-8", "replace")
         for name, value in entry.fields.items()
         if name != b"data"
     }
+    content = entry.fields.get(b"data")
+    remark = " (the field 'data' is missing)" if content is None else ""
     return Message(
-        source=entry.stream,
-        place=f"entry {entry.id.decode()}",
-        content=entry.fields.get(b"data"),
+        source=stream,
+        place=f"entry {entry.id.decode()}{remark}",
+        content=content,
         origin=entry,
         headers=headers,
         attempts=entry.deliveries,

@@ -1,27 +1,35 @@
-"""The commands of a consumer group, as plain values in and out."""
+"""The commands of a consumer group, as plain values in and out.
+
+The delivery count of a pending entry is its number of attempts. Redis raises it when it delivers
+the entry, so a delivery that leads to no attempt is taken back. An error response raises
+`BrokerRefused`.
+"""
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Collection, Iterable, Sequence
+from binascii import crc_hqx
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import count as numbers
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.integrations.consuming.source import BrokerRefused
+from holon_actors.integrations.redis.refusals import Naming, is_group_missing, refusal
 from holon_actors.integrations.redis.scripts import LEAVE
 
 if TYPE_CHECKING:
     from redis.asyncio import Redis
 
-__all__ = ["Entry", "Fields", "GroupReader", "retry_stream"]
+__all__ = ["Entry", "Fields", "GroupReader", "Key", "Pending", "retry_stream"]
 
 _HELD_MAX = 10_000
-_LONG_MS = 10**9
-_FIRST = b"0-0"
-_TRIMMED = "%d entries were trimmed before the flow processed them"
-
-_logger = logging.getLogger("holon_actors")
+_LONG_MS = 10**9  # the idle time of entries that were released
+_SLOTS = 16_384
+_NO_ENTRY = b"0-0"
+_LAST_ID = b"%d-0" % (2**64 - 1)
 
 Fields = dict[bytes, bytes]
+Key = tuple[str, bytes]  # a stream, and an id in it
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,12 +41,45 @@ class Entry:
     fields: Fields
     deliveries: int
 
+    @property
+    def key(self) -> Key:
+        """The stream and the id."""
+        return self.stream, self.id
 
-def retry_stream(stream: str, group: str) -> str:
-    """Return the stream with letters that are given back to a group, and to no other. In a cluster
-    it is at the node that has the stream.
+
+@dataclass(frozen=True, slots=True)
+class Pending:
+    """An entry that was delivered to a consumer, and not acknowledged."""
+
+    stream: str
+    id: bytes
+    consumer: str
+    deliveries: int
+    is_released: bool = False
+
+    @property
+    def key(self) -> Key:
+        """The stream and the id."""
+        return self.stream, self.id
+
+
+def retry_stream(stream: str, group: str, url: str = "") -> str:
+    """Return the stream with the dead letters that are replayed to a group, and to no other. If
+    `url` is that of a cluster, it is in the hash slot of the stream.
     """
-    return f"{stream}.{group}.retry" if "{" in stream else f"{{{stream}}}.{group}.retry"
+    name = f"{stream}.{group}.retry"
+    usual = name if "{" in stream else f"{{{stream}}}.{group}.retry"
+    slot = _slot(stream)
+    if not url.partition(":")[0].endswith("+cluster") or _slot(usual) == slot:
+        return usual
+    # The name has braces that are no hash tag, and so it cannot be put into one.
+    tag = next(n for n in numbers() if crc_hqx(b"%d" % n, 0) % _SLOTS == slot)
+    return f"{{{tag}}}{name}"
+
+
+def _slot(key: str) -> int:
+    tag, closing, _ = key.partition("{")[2].partition("}")
+    return crc_hqx((tag if tag and closing else key).encode(), 0) % _SLOTS
 
 
 class GroupReader:
@@ -50,137 +91,194 @@ class GroupReader:
         self.group = group
         self.consumer = consumer
 
-    async def create_groups(self) -> None:
-        """Make the groups, from the first entry on, unless they are there."""
-        from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
+    # --- the group ---
 
-        for stream in self.streams:
+    async def missing_groups(self) -> list[str]:
+        """Return the streams that do not exist, or do not have the group."""
+        return [stream for stream in self.streams if await self._group_of(stream) is None]
+
+    async def _group_of(self, stream: str) -> dict[str, Any] | None:
+        try:
+            with Naming("XINFO GROUPS", stream):
+                groups = await self.client.xinfo_groups(stream)
+        except BrokerRefused as refused:
+            if is_group_missing(refused):
+                return None
+            raise
+        return next((each for each in groups if each["name"] == self.group.encode()), None)
+
+    async def create_groups(self) -> None:
+        """Create the missing groups, from the first entry on. A full Redis would refuse the command
+        also for a group that exists.
+        """
+        for stream in await self.missing_groups():
+            removed = await self._removed_from(stream)  # the new group has not missed those
             try:
-                await self.client.xgroup_create(stream, self.group, id="0", mkstream=True)
-            except ResponseError as error:
-                if "BUSYGROUP" not in str(error):
+                with Naming("XGROUP CREATE", stream):
+                    await self.client.xgroup_create(
+                        stream, self.group, id="0", mkstream=True, entries_read=removed or None
+                    )
+            except BrokerRefused as refused:
+                if "BUSYGROUP" not in str(refused):
                     raise
 
-    async def read_new(self, count: int, wait_ms: int) -> list[Entry]:
-        """Return new entries, and wait for the first."""
-        new: dict[Any, Any] = dict.fromkeys(self.streams, ">")
-        found = await self.client.xreadgroup(
-            self.group, self.consumer, new, count=count, block=wait_ms
-        )
-        return [Entry(name, each, fields, 1) for name, each, fields in _entries(found)]
+    async def _removed_from(self, stream: str) -> int:
+        try:
+            with Naming("XINFO STREAM", stream):
+                info = await self.client.xinfo_stream(stream)
+        except BrokerRefused:
+            return 0  # there is no stream yet, or the next command shows the problem
+        return int(info.get("entries-added", info["length"]) - info["length"])
 
-    async def read_own(self) -> list[Entry]:
-        """Return the entries that a consumer of this name had when it ended."""
-        every: dict[Any, Any] = dict.fromkeys(self.streams, "0")
-        found = _entries(await self.client.xreadgroup(self.group, self.consumer, every))
-        return await self._counted(found)
-
-    async def claim(self, count: int, idle_ms: int) -> list[Entry]:
-        """Take over entries that nobody has worked on for a while. One command looks at a few
-        entries only, and those that others work on may come first.
-        """
-        found: list[tuple[str, bytes, Any]] = []
+    async def check_commands(self) -> None:
+        """Send the commands of a consumer in a form that changes nothing, to see any refusal."""
         for stream in self.streams:
-            after: Any = _FIRST
-            while len(found) < count:
-                after, entries, *gone = await self.client.xautoclaim(
-                    stream, self.group, self.consumer, idle_ms, after, count - len(found)
-                )
-                found += [(stream, each, fields) for each, fields in entries]
-                if gone and gone[0]:  # Redis 7 and later forget them by this command
-                    _logger.warning(_TRIMMED, len(gone[0]))
-                if after == _FIRST:
-                    break
-        return await self._counted(found)
+            await self.acknowledge([(stream, _NO_ENTRY)])
+            await self.keep([(stream, _NO_ENTRY)])
+        with Naming("XREADGROUP", *self.streams):
+            nothing: dict[Any, Any] = dict.fromkeys(self.streams, _LAST_ID)
+            await self.client.xreadgroup(self.group, self.consumer, nothing, count=1)
 
-    async def _counted(self, found: Sequence[tuple[str, bytes, Any]]) -> list[Entry]:
-        """Add how often each was delivered. The server counts that, as a consumer that was killed
-        cannot. Entries that were trimmed away have no fields any more: nobody can work on them.
-        """
-        if gone := [Entry(stream, each, {}, 0) for stream, each, fields in found if not fields]:
-            _logger.warning(_TRIMMED, len(gone))
-            await self.acknowledge(gone)
-            found = [each for each in found if each[2]]
-        if not found:
-            return []
-        async with self.client.pipeline(transaction=False) as commands:
-            for stream, each, _ in found:
-                commands.xpending_range(stream, self.group, each, each, 1)
-            pending = await commands.execute()
-        return [
-            Entry(stream, each, fields, int(known[0]["times_delivered"]))
-            for (stream, each, fields), known in zip(found, pending, strict=True)
-            if known
-        ]
-
-    async def deliver_again(self, entry: Entry) -> bool:
-        """Count another attempt at an entry. Returns False if it is another consumer's by now."""
-        pending = await self.client.xpending_range(entry.stream, self.group, entry.id, entry.id, 1)
-        if not pending:  # it is done, or was trimmed away: then this is the only copy of it
-            return not await self.client.xrange(entry.stream, entry.id, entry.id)
-        if pending[0]["consumer"] != self.consumer.encode():
-            return False
-        await self.client.xclaim(entry.stream, self.group, self.consumer, 0, [entry.id])
-        return True
-
-    async def keep(self, entries: Iterable[Entry]) -> None:
-        """Let nobody take over entries that are still worked on."""
-        for stream, ids in _by_stream(entries).items():
-            await self.client.xclaim(stream, self.group, self.consumer, 0, ids, justid=True)
-
-    async def acknowledge(self, entries: Iterable[Entry]) -> None:
-        """Say that entries are done."""
-        for stream, ids in _by_stream(entries).items():
-            await self.client.xack(stream, self.group, *ids)
+    async def check_target(self, stream: str) -> None:
+        """Raise what adding an entry to a stream would be refused for. Adds none."""
+        try:
+            with Naming("XADD", stream):
+                await self.client.xadd(stream, {"data": ""}, id=_NO_ENTRY, nomkstream=True)
+        except BrokerRefused as refused:
+            if "0-0" not in str(refused.__cause__):  # Redis checks the id last
+                raise
 
     async def lag(self) -> int | None:
         """Return how many entries nobody in the group has had. None if Redis does not know."""
         total = 0
         for stream in self.streams:
-            for group in await self.client.xinfo_groups(stream):
-                if group["name"] == self.group.encode():
-                    if group.get("lag") is None:
-                        return None
-                    total += int(group["lag"])
+            group = await self._group_of(stream)
+            if group is None or group.get("lag") is None:
+                return None
+            total += int(group["lag"])
         return total
 
-    async def give_back(self, begun: Collection[bytes] = ()) -> None:
-        """Let others take over at once what this consumer has, as if it had never had it. Also what
-        was on its way as the last read was cancelled. Of the entries in `begun` the attempt counts.
-        """
+    async def remove_consumer(self, name: str) -> None:
+        """Remove a consumer, if it has no entries that others would have to take over."""
+        client: Any = self.client
         for stream in self.streams:
-            pending = await self.client.xpending_range(
-                stream, self.group, "-", "+", _HELD_MAX, self.consumer
+            with Naming("EVAL", stream):
+                await client.eval(LEAVE, 1, stream, self.group, name)
+
+    # --- entries ---
+
+    async def read_new(self, count: int, wait_ms: int) -> list[Entry]:
+        """Return new entries, and wait for the first."""
+        new: dict[Any, Any] = dict.fromkeys(self.streams, ">")
+        with Naming("XREADGROUP", *self.streams):
+            found = await self.client.xreadgroup(
+                self.group, self.consumer, new, count=count, block=wait_ms
             )
-            async with self.client.pipeline(transaction=False) as commands:
-                for each in pending:
-                    if int(each["time_since_delivered"]) >= _LONG_MS:
-                        continue  # it was given back before
-                    commands.xclaim(
-                        stream,
-                        self.group,
-                        self.consumer,
-                        0,
-                        [each["message_id"]],
-                        idle=_LONG_MS,
-                        retrycount=max(
-                            0, int(each["times_delivered"]) - (each["message_id"] not in begun)
-                        ),
-                        justid=True,
-                    )
-                await commands.execute()
+        return [Entry(name, each, fields, 1) for name, each, fields in _entries(found)]
 
-    async def leave(self) -> None:
-        """Remove this consumer, if it has no entries that others would have to take over."""
-        leave = self.client.register_script(LEAVE)
+    async def pending(
+        self, idle_ms: int, count: int = _HELD_MAX, *, own: bool = False
+    ) -> list[Pending]:
+        """Return up to `count` entries of each stream that nobody has renewed for a while."""
+        found = []
         for stream in self.streams:
-            await leave([stream], [self.group, self.consumer])
+            with Naming("XPENDING", stream):
+                rows = await self.client.xpending_range(
+                    stream, self.group, "-", "+", count, self.consumer if own else None, idle_ms
+                )
+            found += [_pending(stream, row) for row in rows]
+        return found
+
+    async def missing(self, keys: Sequence[Key]) -> list[Key]:
+        """Return the entries that were trimmed or deleted."""
+        async with self.client.pipeline(transaction=False) as commands:
+            for stream, each in keys:
+                commands.xrange(stream, each, each)
+            found = await _responses(commands, "XRANGE", keys)
+        return [key for key, entries in zip(keys, found, strict=True) if not entries]
+
+    async def claim(
+        self, wanted: Sequence[Pending], idle_ms: int, *, counts: bool = True
+    ) -> list[Entry]:
+        """Take over those of some entries that are still idle, and still in their stream."""
+        async with self.client.pipeline(transaction=False) as commands:
+            for each in wanted:
+                place = each.stream, self.group, self.consumer
+                commands.xclaim(*place, idle_ms, [each.id], retrycount=each.deliveries + counts)
+            found = await _responses(commands, "XCLAIM", [each.key for each in wanted])
+        return [
+            Entry(each.stream, each.id, entries[0][1], each.deliveries + counts)
+            for each, entries in zip(wanted, found, strict=True)
+            if entries and entries[0][1]  # Redis 6.2 has nil for an entry that was deleted
+        ]
+
+    async def deliver_again(self, entry: Entry, deliveries: int) -> bool:
+        """Count another attempt at an entry. Returns False if it is another consumer's by now. The
+        count is set and not raised, since the client resends a command whose response is lost.
+        """
+        try:
+            with Naming("XPENDING", entry.stream):
+                rows = await self.client.xpending_range(
+                    entry.stream, self.group, entry.id, entry.id, 1
+                )
+        except BrokerRefused as refused:
+            if not is_group_missing(refused):
+                raise
+            rows = []
+        if not rows:  # it is done, or was trimmed away: then this is the only copy of it
+            return bool(await self.missing([entry.key]))
+        if rows[0]["consumer"] != self.consumer.encode():
+            return False
+        await self._claim_ids(entry.stream, [entry.id], deliveries)
+        return True
+
+    async def keep(self, keys: Iterable[Key]) -> None:
+        """Let nobody take over entries that are still worked on."""
+        for stream, ids in _by_stream(keys).items():
+            await self._claim_ids(stream, ids)
+
+    async def _claim_ids(self, stream: str, ids: list[Any], deliveries: int | None = None) -> None:
+        with Naming("XCLAIM", stream):
+            await self.client.xclaim(
+                stream, self.group, self.consumer, 0, ids, retrycount=deliveries, justid=True
+            )
+
+    async def acknowledge(self, keys: Iterable[Key]) -> int:
+        """Say that entries are done. Returns how many of them were pending."""
+        count = 0
+        for stream, ids in _by_stream(keys).items():
+            with Naming("XACK", stream):
+                count += await self.client.xack(stream, self.group, *ids)
+        return count
+
+    async def release(self, deliveries: dict[Key, int]) -> None:
+        """Let any consumer take over entries at once, with these delivery counts."""
+        async with self.client.pipeline(transaction=False) as commands:
+            for (stream, each), count in deliveries.items():
+                place = stream, self.group, self.consumer
+                commands.xclaim(*place, 0, [each], idle=_LONG_MS, retrycount=count, justid=True)
+            await _responses(commands, "XCLAIM", deliveries)
 
 
-def _by_stream(entries: Iterable[Entry]) -> dict[str, list[Any]]:
+async def _responses(commands: Any, name: str, keys: Iterable[Key]) -> list[Any]:
+    """Run a pipeline with one command for each key."""
+    found: list[Any] = await commands.execute(raise_on_error=False)
+    for (stream, _), response in zip(keys, found, strict=True):
+        if isinstance(response, Exception):
+            raise refusal(response, name, stream)
+    return found
+
+
+def _pending(stream: str, row: dict[str, Any]) -> Pending:
+    consumer = row["consumer"].decode("utf-8", "replace")
+    is_released = int(row["time_since_delivered"]) >= _LONG_MS
+    return Pending(stream, row["message_id"], consumer, int(row["times_delivered"]), is_released)
+
+
+def _by_stream(keys: Iterable[Key]) -> dict[str, list[Any]]:
     found: dict[str, list[Any]] = {}
-    for entry in entries:
-        found.setdefault(entry.stream, []).append(entry.id)
+    for stream, each in keys:
+        found.setdefault(stream, []).append(each)
     return found
 
 
