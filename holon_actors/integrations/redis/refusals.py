@@ -5,34 +5,24 @@ from __future__ import annotations
 from types import TracebackType
 
 from holon_actors.integrations.consuming.source import BrokerRefused
+from holon_actors.integrations.redis.connection import is_outage
 
 __all__ = ["Naming", "is_group_missing", "is_not_permitted", "is_temporary", "refusal"]
 
-# redis-py removes the code from the text of the errors that have a class, and its versions differ
-# in which have one.
-_CODES = {
-    "OutOfMemoryError": "OOM",
-    "ReadOnlyError": "READONLY",
-    "NoPermissionError": "NOPERM",
-    "ClusterDownError": "CLUSTERDOWN",
-    "MasterDownError": "MASTERDOWN",
-    "TryAgainError": "TRYAGAIN",
-}
-_TEMPORARY = frozenset(
-    {*_CODES.values(), "BUSY", "LOADING", "MISCONF", "NOREPLICAS", "UNBLOCKED"} - {"NOPERM"}
-)
-_MEANINGS = {
-    "OOM": "Redis is full and",
-    "READONLY": "Redis is a replica and",
-    "NOPERM": "the user lacks a permission, so Redis",
-}
 _MISSING = ("NOGROUP", "no such key", "key no longer exists")
 
 
 def refusal(error: Exception, command: str, key: str) -> BrokerRefused:
     """Return the error for a response of Redis, which becomes its cause."""
-    subject = _MEANINGS.get(_code(error), "Redis")
-    refused = BrokerRefused(f"{subject} rejected {command} on {key}: {error}")
+    from redis import exceptions  # noqa: PLC0415  # an extra, which is there
+
+    verb, text = "rejected", str(error)
+    if isinstance(error, exceptions.OutOfMemoryError):
+        verb = "is full and rejected"
+    elif isinstance(error, exceptions.NoPermissionError):
+        verb = "denied permission for"
+        text = text.partition(": ")[2] if text.startswith("for ") else text
+    refused = BrokerRefused(f"Redis {verb} {command} on {key}: {text}")
     refused.__cause__ = error
     return refused
 
@@ -63,18 +53,16 @@ class Naming:
 
 def is_temporary(refused: BrokerRefused) -> bool:
     """Return whether a refusal ends without a change of the consumer's settings."""
-    return _code(refused.__cause__) in _TEMPORARY
+    return refused.__cause__ is not None and is_outage(refused.__cause__)
 
 
 def is_not_permitted(refused: BrokerRefused) -> bool:
     """Return whether the user lacks a permission."""
-    return _code(refused.__cause__) == "NOPERM"
+    from redis.exceptions import NoPermissionError  # noqa: PLC0415  # an extra, which is there
+
+    return isinstance(refused.__cause__, NoPermissionError)
 
 
 def is_group_missing(refused: BrokerRefused) -> bool:
     """Return whether the stream or its group does not exist."""
     return any(text in str(refused.__cause__) for text in _MISSING)
-
-
-def _code(error: BaseException | None) -> str:
-    return _CODES.get(type(error).__name__) or str(error).partition(" ")[0]
