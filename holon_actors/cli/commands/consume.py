@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from holon_actors.cli.options.brokers import consumer_options, source_of, source_options
 from holon_actors.cli.options.configuration import option
@@ -72,12 +73,15 @@ def command(
     """Run a flow on each message of a Kafka topic or Redis stream.
 
     Runs until SIGTERM or Ctrl-C. Exits with 0 once the messages in flight are processed, or with 1
-    if some had to be cancelled. Those are redelivered to another member of the group.
+    if some had to be cancelled. Those are redelivered to another member of the group. By default
+    the messages in flight get --flow-timeout plus 5 seconds, and at least 30 seconds.
     """
     source = source_of(options)
     for name, stream in (("output", output), ("dlq", dlq)):
         if stream is None and options[f"{name}_maxlen"] is not None:
             raise click.UsageError(f"--{name}-maxlen requires --{name}")
+    if click.get_current_context().get_parameter_source("drain_timeout") is ParameterSource.DEFAULT:
+        options["drain_timeout"] = _drain_s(options["drain_timeout"], flow_timeout)
     flow = flow_to_call(target)
     shared: dict[str, Any] = {
         "flow": flow,
@@ -97,3 +101,10 @@ def command(
         ServingOptions.of(options),
         lambda _consumer: started,
     )
+
+
+def _drain_s(default_s: float, flow_timeout: float) -> float:
+    """Return a drain timeout that lets a flow finish which has just started."""
+    from holon_actors.integrations.consuming import settings  # noqa: PLC0415  # slows `--help`
+
+    return max(default_s, min(flow_timeout + settings.WRITE_S, settings.GRACE_MAX_S))

@@ -1,8 +1,8 @@
-"""Finds entries that were trimmed or deleted before a group had read them.
+"""Finds entries that were removed before a group had read them, and writes that a failover lost.
 
-Redis passes over those without a sign. From version 7 on it counts the entries that were added to a
-stream and those that a group has read. The difference, less the unread entries that exist, is the
-loss. The next read resets that evidence, so the check comes before a read.
+Redis skips removed entries without a sign. From version 7 on it counts the entries that were added
+to a stream and those that a group has read. The difference, less the unread entries that exist, is
+the loss. The next read resets that evidence, so the check comes before a read.
 """
 
 from __future__ import annotations
@@ -81,8 +81,20 @@ class LossCheck:
         self._report = report
         self._check_at = 0.0
         self._deleted = b""
-        self._newest: bytes | None = None
+        self._newest: bytes | None = None  # the stream's last id, at the last check
+        self._position = b"0-0"  # the last id that the group is known to have read
         self._was_refused = False
+
+    def note_read(self, first: bytes, last: bytes, count: int) -> None:
+        """Take in the ids of new entries that this consumer has read."""
+        if _order(first) <= _order(self._position):
+            self._report_rollback(f"the group's position went back from {self._position.decode()}")
+        self._position = last
+        if self.unread is not None:
+            self.unread = max(0, self.unread - count)
+
+    def _report_rollback(self, what: str) -> None:
+        self._report(0, f"{what}: Redis lost recent writes, as in a failover, or an id was reset")
 
     async def run_if_due(self, now: float) -> None:
         """Report what was lost since the last check."""
@@ -107,6 +119,11 @@ class LossCheck:
             self._check_at = now
         if not self._deleted:  # Redis 6.2
             lost = -1 if self._has_gap(last, first, newest) else 0
+        if _order(last) < _order(self._position):
+            self._report_rollback(f"the group's position went back from {self._position.decode()}")
+        elif self._newest is not None and _order(newest) < _order(self._newest):
+            self._report_rollback(f"the stream's last id went back from {self._newest.decode()}")
+        self._position, self._newest = last, newest
         if lost:
             amount = f"{lost} entries" if lost > 0 else "entries"
             what = f"{amount} after {last.decode()} were trimmed or deleted before they were read"
@@ -116,7 +133,7 @@ class LossCheck:
         """Return whether ids alone prove a loss: an id that was once the newest is behind the last
         delivered one, and before the first one that is left.
         """
-        known, self._newest = self._newest, newest
+        known = self._newest
         if not first:
             return newest != known and _order(last) < _order(newest)
         if known is not None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+import math
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
@@ -14,7 +15,8 @@ from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import BrokerRefused
-from holon_actors.integrations.redis.connection import disconnect, error_kinds
+from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
+from holon_actors.integrations.redis.connection import refusal as denial
 from holon_actors.integrations.redis.letters import letter_fields, original_fields
 from holon_actors.integrations.redis.losses import LossCheck
 from holon_actors.integrations.redis.membership import (
@@ -79,7 +81,8 @@ class RedisSource:
         self._member = member
         streams = settings.stream, settings.retries
         self._reader = GroupReader(client, streams, settings.group, member.name)
-        self._losses = LossCheck(client, settings.stream, settings.group, self._note_lost)
+        self._losses = self._new_loss_check()
+        self._timeout_s = socket_timeout_s(client) or math.inf
         self._min_idle_s = max(settings.min_idle_s, IDLE_MIN_S)
         self._session: Session | None = None
         self._held: dict[Key, Message] = {}
@@ -90,6 +93,7 @@ class RedisSource:
         self._is_group_missing = False
         self._is_flushed = False
         self._claim_at = 0.0
+        self._renewals_until = 0.0  # after an outage, only released entries are claimed so long
         self._sweep_at = 0.0
         self._lag_at = 0.0
 
@@ -99,19 +103,17 @@ class RedisSource:
         """Create the group. Raises `ConfigError` if Redis rejected the login, a permission is
         missing, or the name is that of something else.
         """
-        from redis.exceptions import AuthenticationError  # noqa: PLC0415  # an extra
-
         self._session = session
         try:
             await self._reader.create_groups()
             await self._reader.check_commands()
             await self._check_targets()
             await self._release_own(self._member.attempted)
-        except AuthenticationError as error:
-            raise ConfigError(f"{self.name}: Redis rejected the login: {error}") from error
         except (BrokerRefused, *self.away) as error:
             if isinstance(error, BrokerRefused) and not is_temporary(error):
                 raise ConfigError(f"{self.name}: {error}") from error
+            if (denied := denial(error)) is not None:
+                raise ConfigError(f"{self.name}: {denied}") from error
             self._has_failed = True
             raise
         self._note_answer()
@@ -166,14 +168,18 @@ class RedisSource:
         room = self._room(session)
         if room <= 0:
             await session.wait_for_change(WAIT_MS / 1000)
-            await self._losses.run_if_due(now - WAIT_MS / 1000)
+            if asyncio.get_running_loop().time() - now >= WAIT_MS / 2000:  # else a read comes soon
+                await self._losses.run_if_due(now)
             return []
-        if now >= self._claim_at:
-            return await self._claim(room, now)
+        return await (self._claim if now >= self._claim_at else self._read_new)(room, now)
+
+    async def _read_new(self, room: int, now: float) -> list[Entry]:
         await self._losses.run_if_due(now)
-        wait_s = min(WAIT_MS / 1000, self._claim_at - now)
+        wait_s = min(WAIT_MS / 1000, self._timeout_s / 2, self._claim_at - now)
         found = await self._reader.read_new(room, max(1, int(1000 * wait_s)))
         self._note_answer()
+        if ids := [each.id for each in found if each.stream == self._settings.stream]:
+            self._losses.note_read(ids[0], ids[-1], len(ids))
         return found
 
     def _room(self, session: Session) -> int:
@@ -211,7 +217,7 @@ class RedisSource:
         is_late = self.last_answer is not None and now - self.last_answer > OUTAGE_S
         if self._has_failed or is_late:
             # The other members could not renew their entries either, and get the time for that.
-            self._claim_at = now + self._min_idle_s / 2
+            self._renewals_until = now + self._min_idle_s / 2
             self._sweep_at = 0.0
         self._has_failed = False
         self.last_answer = now
@@ -226,11 +232,11 @@ class RedisSource:
 
     async def _claim(self, room: int, now: float) -> list[Entry]:
         """Take over entries that nobody has renewed for `min_idle`."""
-        idle_ms, due_at = int(1000 * self._min_idle_s), self._claim_at
+        idle_ms = int(1000 * self._min_idle_s)
         idle = await self._reader.pending(idle_ms, room + len(self._held))
         self._note_answer()
-        if self._claim_at != due_at:  # an outage has just ended
-            return []
+        if now < self._renewals_until:
+            idle = [each for each in idle if each.is_released]
         # What this consumer works on may seem to be forgotten, if renewals have failed.
         idle = [each for each in idle if each.key not in self._held]
         if not idle:
@@ -267,8 +273,9 @@ class RedisSource:
         self._note_answer()
         if counts := released_counts([each for each in own if each.key not in known], ()):
             await self._release(counts)
+            self._claim_at = 0.0
 
-    async def _release_own(self, attempted: Any) -> None:
+    async def _release_own(self, attempted: Collection[Key] | None) -> None:
         await self._release(released_counts(await self._reader.pending(0, own=True), attempted))
 
     async def _release(self, counts: dict[Key, int]) -> None:
@@ -291,6 +298,9 @@ class RedisSource:
                 pause_s = min(1.0, self._min_idle_s / 6)
 
     # --- what Redis has lost ---
+
+    def _new_loss_check(self) -> LossCheck:
+        return LossCheck(self._client, self._settings.stream, self._settings.group, self._note_lost)
 
     def _note_lost(self, count: int, what: str) -> None:
         assert self._session is not None
@@ -316,7 +326,7 @@ class RedisSource:
                 "vanished (deleted, evicted, or lost in a restart or failover); it is created "
                 "again, and starts at the first entry",
             )
-        self._is_group_missing, self._losses.unread, self.lag = True, None, None
+        self._is_group_missing, self._losses, self.lag = True, self._new_loss_check(), None
 
     # --- outcomes ---
 
@@ -358,8 +368,8 @@ class RedisSource:
             return None
         async with self._client.pipeline(transaction=False) as commands:
             for settled, target in sent:
-                limit = settings.letters_maxlen if settled.reason is not None else None
-                limit = settings.output_maxlen if settled.reason is None else limit
+                is_result = settled.reason is None
+                limit = settings.output_maxlen if is_result else settings.letters_maxlen
                 commands.xadd(target, self._fields_of(settled), maxlen=limit, approximate=False)
             responses = await commands.execute(raise_on_error=False)
         for (settled, target), response in zip(sent, responses, strict=True):

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Entry", "Fields", "GroupReader", "Key", "Pending", "retry_stream"]
 
+_RELEASED_MS = 10**9  # the idle time of entries that were released
 _HELD_MAX = 10_000
-_LONG_MS = 10**9  # the idle time of entries that were released
 _SLOTS = 16_384
 _NO_ENTRY = b"0-0"
 _LAST_ID = b"%d-0" % (2**64 - 1)
@@ -256,7 +256,7 @@ class GroupReader:
         async with self.client.pipeline(transaction=False) as commands:
             for (stream, each), count in deliveries.items():
                 place = stream, self.group, self.consumer
-                commands.xclaim(*place, 0, [each], idle=_LONG_MS, retrycount=count, justid=True)
+                commands.xclaim(*place, 0, [each], idle=_RELEASED_MS, retrycount=count, justid=True)
             await _responses(commands, "XCLAIM", deliveries)
 
 
@@ -271,7 +271,7 @@ async def _responses(commands: Any, name: str, keys: Iterable[Key]) -> list[Any]
 
 def _pending(stream: str, row: dict[str, Any]) -> Pending:
     consumer = row["consumer"].decode("utf-8", "replace")
-    is_released = int(row["time_since_delivered"]) >= _LONG_MS
+    is_released = int(row["time_since_delivered"]) >= _RELEASED_MS
     return Pending(stream, row["message_id"], consumer, int(row["times_delivered"]), is_released)
 
 

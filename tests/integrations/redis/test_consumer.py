@@ -4,21 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import json
-import random
 from collections import Counter
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from redis.asyncio import Redis
-from redis.exceptions import ResponseError
+from redis.crc import key_slot
 
-from holon_actors import flow
-from holon_actors.integrations.consuming import settling
-from holon_actors.integrations.consuming.message import Settled
+from holon_actors import ConfigError, flow
 from holon_actors.integrations.redis import RedisStreamConsumer
-from holon_actors.integrations.redis.stream import Entry, GroupReader
+from holon_actors.integrations.redis.membership import Membership
+from holon_actors.integrations.redis.source import RedisSource
+from holon_actors.integrations.redis.stream import Entry, GroupReader, retry_stream
 from tests.support.services.redis import RedisServer
 from tests.support.services.server import ServiceMissing, skip_or_fail
 from tests.support.waiting import until
@@ -104,7 +102,7 @@ async def test_entries_of_a_dead_consumer_are_found_behind_many_that_others_work
     idle = {"min_idle_time": 0, "justid": True}
     await client.xclaim("behind", "g", "dead", message_ids=[last["message_id"]], idle=10**8, **idle)
     reader = GroupReader(client, ["behind"], "g", "me")
-    assert [each.id for each in await reader.claim(1, 10**7)] == [last["message_id"]]
+    assert [each.id for each in await reader.pending(10**7, 1)] == [last["message_id"]]
     assert len(busy) == 49
 
 
@@ -125,16 +123,16 @@ async def test_a_consumer_does_not_take_over_its_own_entries(
 ) -> None:
     """An outage has kept it from renewing them."""
     claims, gate = [0], asyncio.Event()
-    claim = GroupReader.claim
+    claim = RedisSource._claim
 
-    async def counted(self: GroupReader, count: int, idle_ms: int) -> list[Entry]:
+    async def counted(self: RedisSource, room: int, now: float) -> list[Entry]:
         claims[0] += 1
-        return await claim(self, count, idle_ms)
+        return await claim(self, room, now)
 
     async def keep(self: GroupReader, entries: object) -> None:
         pass
 
-    monkeypatch.setattr(GroupReader, "claim", counted)
+    monkeypatch.setattr(RedisSource, "_claim", counted)
     monkeypatch.setattr(GroupReader, "keep", keep)
 
     @flow
@@ -153,12 +151,9 @@ async def test_a_consumer_does_not_take_over_its_own_entries(
 
 
 async def test_an_entry_that_takes_longer_than_the_idle_time_stays_with_its_consumer(
-    client: Redis, redis_url: str, monkeypatch: pytest.MonkeyPatch
+    client: Redis, redis_url: str
 ) -> None:
-    gate, claim, long_ms = asyncio.Event(), GroupReader.claim, 10**7
-
-    async def claim_nothing(*_: object) -> list[Entry]:
-        return []  # a claim would renew the entry, too
+    gate, long_ms = asyncio.Event(), 10**7
 
     @flow
     async def slow(x: int) -> None:
@@ -169,7 +164,6 @@ async def test_an_entry_that_takes_longer_than_the_idle_time_stays_with_its_cons
         (found,) = await client.xpending_range("slow", "g", "-", "+", 1)
         return found
 
-    monkeypatch.setattr(GroupReader, "claim", claim_nothing)
     await add(client, "slow", 1)
     async with consumer(redis_url, "slow", flow=slow, min_idle=0.1, consumer="a") as first:
         await until(lambda: ran[1])
@@ -177,7 +171,7 @@ async def test_an_entry_that_takes_longer_than_the_idle_time_stays_with_its_cons
         await client.xclaim("slow", "g", "a", 0, ids, idle=long_ms, justid=True)  # hours go by
         while (await entry())["time_since_delivered"] >= long_ms:  # noqa: ASYNC110  # nobody tells
             await asyncio.sleep(0.01)
-        assert await claim(GroupReader(client, ["slow"], "g", "b"), 1, long_ms) == []
+        assert await GroupReader(client, ["slow"], "g", "b").pending(long_ms) == []
         assert (await entry())["times_delivered"] == 1
         gate.set()
         await until(lambda: first.counts["done"])
@@ -245,39 +239,210 @@ async def test_an_entry_that_another_consumer_has_or_has_done_gets_no_further_at
     await reader.create_groups()
     (entry,) = await reader.read_new(1, 1)
     await client.xclaim("moved", "g", "other", 0, [entry.id])
-    assert not await reader.deliver_again(entry)
+    assert not await reader.deliver_again(entry, 2)
     await client.xack("moved", "g", entry.id)
-    assert not await reader.deliver_again(entry)
-
-
-async def test_entries_of_a_dead_consumer_that_were_trimmed_away_are_logged(
-    client: Redis, caplog: pytest.LogCaptureFixture
-) -> None:
-    await add(client, "lost", 1, 2)
-    await client.xgroup_create("lost", "g", id="0")
-    await client.xreadgroup("g", "dead", {"lost": ">"})
-    await client.xtrim("lost", maxlen=0, approximate=False)
-    assert await GroupReader(client, ["lost"], "g", "me").claim(10, 0) == []
-    assert "2 entries were trimmed" in caplog.text
+    assert not await reader.deliver_again(entry, 2)
 
 
 async def test_results_are_written_once_while_redis_refuses_the_letters_beside_them(
-    client: Redis, redis_url: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    client: Redis, redis_url: str
 ) -> None:
-    monkeypatch.setattr(settling, "AWAY_S", 0.0)
     await client.set("refused.dlq", "no stream")
-    await add(client, "refused", 1, b"{")
-    source = consumer(redis_url, "refused", output="refused.out")._make_source()
-    session: Any = SimpleNamespace(has_room=True)
-    try:
-        await source.open(session)
-        good, bad = await source.read(session)
-        outbox = settling.Outbox(source, Counter(), random.Random(0), lambda: None)
-        outbox.put(Settled(bad, reason="no JSON"))
-        outbox.put(Settled(good, b"1"))
-        with pytest.raises(ResponseError):
-            await outbox.run()
-    finally:
-        await source.close()
-    assert (await client.xlen("refused.out"), await pending(client, "refused")) == (1, 1)
-    assert "WRONGTYPE" in caplog.text
+    await add(client, "refused", b"{", 1)
+    async with consumer(redis_url, "refused", output="refused.out") as found:
+        await until(lambda: "XADD on refused.dlq: WRONGTYPE" in str(found.why_not_ready))
+        await client.delete("refused.dlq")
+        await until(lambda: found.counts == {"done": 1, "failed": 0, "dead": 1})
+    assert (await client.xlen("refused.out"), await pending(client, "refused")) == (1, 0)
+
+
+async def test_consumers_in_one_process_have_different_names(client: Redis, redis_url: str) -> None:
+    gate = asyncio.Event()
+
+    @flow
+    async def slow(x: int) -> None:
+        ran[x] += 1
+        await gate.wait()
+
+    await add(client, "twins", 1, 2)
+    async with consumer(redis_url, "twins", flow=slow, concurrency=1):
+        await until(lambda: ran[1])  # it has no room for more
+        async with consumer(redis_url, "twins", flow=slow):
+            await add(client, "twins", 3)
+            await until(lambda: ran[3])
+            assert len(await client.xinfo_consumers("twins", "g")) == 2
+            gate.set()
+        await until(lambda: ran[2])
+    assert ran == {1: 1, 2: 1, 3: 1}
+    assert await client.xinfo_consumers("twins", "g") == []
+
+
+async def test_the_generated_name_of_a_dead_consumer_leaves_with_its_last_entry(
+    client: Redis, redis_url: str
+) -> None:
+    await add(client, "names", 1, 2)
+    await client.xgroup_create("names", "g", id="0")
+    for name in (Membership(None).name, "billing-1"):
+        await client.xreadgroup("g", name, {"names": ">"}, count=1)
+    async with consumer(redis_url, "names", min_idle=0.05):
+        await until(lambda: len(ran) == 2)
+    assert [each["name"] for each in await client.xinfo_consumers("names", "g")] == [b"billing-1"]
+
+
+@pytest.mark.parametrize("name", [None, "dead"])
+async def test_after_two_crashes_only_the_entry_that_runs_is_charged_an_attempt(
+    client: Redis, redis_url: str, name: str | None
+) -> None:
+    stream, seen = f"crashed.{name}", []
+
+    @flow
+    async def look(x: int) -> None:
+        rows = await client.xpending_range(stream, "g", "-", "+", 10)
+        seen.append([row["times_delivered"] for row in rows])
+
+    await add(client, stream, 1, 2, 3)
+    await client.xgroup_create(stream, "g", id="0")
+    await client.xreadgroup("g", "dead", {stream: ">"})
+    await client.xreadgroup("g", "dead", {stream: "0"})
+    await add(client, stream, 4)
+    await until_idle(client, stream, 50)
+    async with consumer(redis_url, stream, flow=look, min_idle=0.05, consumer=name) as found:
+        await until(lambda: found.counts["done"] == 4)
+    assert seen == [[3, 2, 2], [3, 2], [3], [1]]
+
+
+async def until_idle(client: Redis, stream: str, idle_ms: int) -> None:
+    while not await client.xpending_range(stream, "g", "-", "+", 1, idle=idle_ms):  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+
+
+async def test_a_flow_that_must_not_run_twice_gets_no_entry_before_it_can_start(
+    client: Redis, redis_url: str
+) -> None:
+    seen = []
+
+    @flow(idempotent=False)
+    async def charge(x: int) -> None:
+        rows = await client.xpending_range("ahead", "g", "-", "+", 10)
+        seen.append(rows[-1]["message_id"])
+
+    await add(client, "ahead", 1, 2, 3)
+    async with consumer(redis_url, "ahead", flow=charge, concurrency=1) as found:
+        await until(lambda: found.counts["done"] == 3)
+    assert seen == [each for each, _ in await client.xrange("ahead")]
+
+
+async def test_an_entry_whose_delivery_never_arrived_is_not_charged_for_it(
+    client: Redis, redis_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read_new, dropped = GroupReader.read_new, list[Entry]()
+
+    async def lose_the_first(self: GroupReader, count: int, wait_ms: int) -> list[Entry]:
+        found = await read_new(self, count, wait_ms)
+        if dropped:
+            return found
+        dropped.extend(found)
+        raise ConnectionError("the response was lost")
+
+    monkeypatch.setattr(GroupReader, "read_new", lose_the_first)
+    await add(client, "unseen", 1, 2)
+    once = flow(lambda x: x, name="once", idempotent=False)
+    async with consumer(redis_url, "unseen", flow=once, min_idle=3600.0) as found:
+        await until(lambda: sum(found.counts.values()) == 2)
+    assert (len(dropped), found.counts["done"]) == (2, 2)
+
+
+async def test_a_rolling_restart_runs_each_entry_once_and_cancels_none(
+    client: Redis, redis_url: str
+) -> None:
+    gates: dict[int, asyncio.Event] = {number: asyncio.Event() for number in range(6)}
+    finished = list[int]()
+
+    def member(number: int) -> RedisStreamConsumer:
+        @flow(idempotent=False)
+        async def slow(x: int) -> None:
+            ran[x] += 1
+            await gates[number].wait()
+            finished.append(x)
+
+        return consumer(redis_url, "rolling", flow=slow, concurrency=2)
+
+    await add(client, "rolling", *range(20))
+    members = [member(number) for number in gates]
+    for number, new in enumerate(members):
+        if number >= 3:
+            draining = asyncio.create_task(members[number - 3].drain())
+            await until(lambda old=members[number - 3]: old.why_not_ready == "draining")
+            gates[number - 3].set()
+            assert await draining == 0
+            await members[number - 3].stop()
+        await new.start()
+        await until(lambda number=number: len(ran) >= 2 * (number + 1))
+    for gate in gates.values():
+        gate.set()
+    await until(lambda: len(finished) == 20)
+    for each in members[3:]:
+        await each.stop()
+    assert ran == dict.fromkeys(range(20), 1)
+    assert await letters(client, "rolling") == []
+
+
+async def test_the_letter_of_an_entry_without_data_says_so(client: Redis, redis_url: str) -> None:
+    await client.xadd("bare", {"x": "1"})
+    async with consumer(redis_url, "bare") as found:
+        await until(lambda: found.counts["dead"])
+    (letter,) = await letters(client, "bare")
+    assert letter[b"error"].startswith(b"the field 'data' is missing")
+
+
+async def test_a_flow_without_parameters_needs_no_data(client: Redis, redis_url: str) -> None:
+    await client.xadd("ticks", {"at": "noon"})
+    async with consumer(redis_url, "ticks", flow=flow(lambda: None, name="tick")) as found:
+        await until(lambda: found.counts["done"])
+    assert await letters(client, "ticks") == []
+
+
+async def test_results_and_letters_keep_to_their_length_limits(
+    client: Redis, redis_url: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    await add(client, "short", *range(8), *[b"{"] * 4)
+    limits = {"output": "short.out", "output_maxlen": 3, "dlq_maxlen": 2, "concurrency": 1}
+    async with consumer(redis_url, "short", **limits) as found:
+        await until(lambda: sum(found.counts.values()) == 12)
+    assert [fields[b"data"] for _, fields in await client.xrange("short.out")] == [b"5", b"6", b"7"]
+    assert await client.xlen("short.dlq") == 2
+    assert "short.dlq is at its limit of 2" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "options", [{"output_maxlen": 5}, {"dlq": None, "dlq_maxlen": 5}, {"dlq_maxlen": 0}]
+)
+def test_a_length_limit_that_cannot_be_used_is_rejected(options: dict[str, Any]) -> None:
+    with pytest.raises(ConfigError, match="_maxlen"):
+        consumer("redis://127.0.0.1:1", "in", **options)
+
+
+async def test_a_short_socket_timeout_does_not_end_the_wait_for_entries(
+    client: Redis, redis_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read_new, waits = GroupReader.read_new, list[int]()
+
+    async def noted(self: GroupReader, count: int, wait_ms: int) -> list[Entry]:
+        waits.append(wait_ms)
+        return await read_new(self, count, wait_ms)
+
+    monkeypatch.setattr(GroupReader, "read_new", noted)
+    async with consumer(f"{redis_url}?socket_timeout=0.8", "hurried"):
+        await until(lambda: waits)
+    assert waits[0] == 400
+
+
+@pytest.mark.parametrize("stream", ["in", "{shop}in", "in{}", "in{", "a}b", "{}{shop}", "}{"])
+def test_the_retry_stream_is_in_the_slot_of_its_stream_in_a_cluster(stream: str) -> None:
+    retries = retry_stream(stream, "g", "rediss+cluster://127.0.0.1:1")
+    assert key_slot(retries.encode()) == key_slot(stream.encode())
+
+
+def test_the_retry_stream_keeps_its_name_wherever_that_works() -> None:
+    assert retry_stream("in", "g", "redis+cluster://127.0.0.1:1") == "{in}.g.retry"
+    assert retry_stream("in{}", "g", "redis://127.0.0.1:1") == "in{}.g.retry"
