@@ -12,6 +12,7 @@ from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import LogLine
 
 __all__ = [
+    "EACH",
     "PROTOCOL",
     "AddInput",
     "BatchCrashed",
@@ -25,6 +26,7 @@ __all__ = [
     "Enlist",
     "FlowFacts",
     "FollowJob",
+    "HoldJob",
     "InputPiece",
     "JobEnded",
     "JobOpened",
@@ -41,8 +43,11 @@ __all__ = [
 ]
 
 # What a peer understands; 0 is 0.1.0. With 1 came `RecallBatch`, `BatchLogged`, `SlotsChanged`,
-# `JobWarning`, tasks that are returned, labels and compositions.
+# `JobWarning`, `HoldJob`, tasks that are returned, labels and compositions.
 PROTOCOL = 1
+
+# The `reduce` of a submitted job with `each`. An older member of a Raft group keeps only this.
+EACH = "each"
 
 # --- between a coordinator and its workers ---
 
@@ -248,6 +253,11 @@ class OpenJob:
     depth: int = 0  # of jobs whose tasks wait for this one
     holds_slot: bool = False  # its client is a task that keeps its slot while it waits
 
+    @property
+    def gives_list(self) -> bool:
+        """Whether the result is a list, with one for each task."""
+        return self.each or self.reduce == EACH
+
     def overdue(self) -> str:
         """Return the text for `JobTimeout`."""
         return f"flow {self.flow!r}: not done after {self.timeout_s} s"
@@ -324,6 +334,16 @@ class CancelJob:
 
     job: str
     withdrawn: bool = False  # only if it is this client's and was not accepted
+
+
+@plain_message(name="holon.work.HoldJob")
+class HoldJob:
+    """Begin no tasks of a map from `start` on, as many results wait for its reader. None ends
+    that.
+    """
+
+    job: str
+    start: int | None
 
 
 @plain_message(name="holon.work.Results")

@@ -8,7 +8,7 @@ import secrets
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from importlib.util import find_spec
@@ -20,9 +20,15 @@ import pytest
 
 from holon_actors.distributed import Coordinator
 from holon_actors.distributed.backends.batch_task import run_batch
-from holon_actors.distributed.backends.cluster import Capacity, Labels, Outcome, Status, Task, WorkerDied
+from holon_actors.distributed.backends.cluster import (
+    Capacity,
+    Labels,
+    Outcome,
+    Status,
+    Task,
+    WorkerDied,
+)
 from holon_actors.distributed.coordinator import coordinator as coordinator_module
-from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
 from tests.distributed.foreign_cluster import LOOPBACK
 from tests.distributed.processes import Started

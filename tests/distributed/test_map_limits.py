@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import aclosing
 from dataclasses import dataclass
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -12,7 +13,9 @@ import pytest
 from holon_actors import ConfigError, flow
 from holon_actors.distributed import PoisonTask
 from holon_actors.distributed.client import feeder
+from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.snapshots import snapshot
+from holon_actors.distributed.messages import HoldJob, OpenJob
 from holon_actors.flows import FlowInputError
 from tests.distributed.kit import run_cluster, this_worker
 
@@ -193,3 +196,36 @@ def test_large_results_of_submitted_items_are_read_from_their_workers():
         assert any(each.kept for each in coordinator._store.table.jobs[job.id].results)
 
     run_cluster(scenario, [render])
+
+
+@pytest.mark.parametrize("ordered", [True, False])
+def test_few_large_results_wait_for_a_slow_reader_after_many_small_ones(monkeypatch, ordered):
+    monkeypatch.setattr(feeder, "BYTES_AHEAD", 1_000_000)
+    large = []
+
+    @flow
+    async def render(number: int) -> bytes:
+        if number < 1_000:
+            return b""
+        large.append(number)
+        await asyncio.sleep(2.0 if number % 50 == 0 else 0.1)
+        return bytes(200_000)
+
+    async def scenario(sim, coordinator):
+        async with aclosing(coordinator.map(render, range(1_200), ordered=ordered)) as results:
+            for _ in range(990):
+                await anext(results)
+            await asyncio.sleep(100.0)
+            assert len(large) < 50
+            assert sum([1 async for _ in results]) == 210
+
+    run_cluster(scenario, [render], workers=2, slots=1)
+
+
+def test_a_full_map_holds_back_no_task_before_its_last_result():
+    sent = []
+    contact = SimpleNamespace(protocol=1, send=sent.append)
+    feeding = feeder.Feeder(contact, OpenedJob(OpenJob("map", "render")), None, None)
+    for task in (1, 2, 9, 5):
+        feeding.on_part(task, task + 1, feeder.BYTES_AHEAD)
+    assert sent == [HoldJob("map", 3), HoldJob("map", 10)]

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from dataclasses import replace
 
 import pytest
 
 from holon_actors import ConfigError, flow, flows
-from holon_actors.distributed import Coordinator, NoWorkers
+from holon_actors.distributed import Coordinator, CoordinatorClient, NoWorkers
 from holon_actors.distributed.client import client_actor
+from holon_actors.distributed.coordinator import job_runner
+from holon_actors.distributed.coordinator.job_table import JobAccepted
 from holon_actors.flows import Err, FlowInputError, Ok
 from holon_actors.testing import Simulation
 from tests.distributed import cluster_flows
@@ -123,6 +126,25 @@ def test_a_submitted_composition_retries_on_the_worker_and_other_clients_read_it
         assert await coordinator.job("both") == [1, 2]
 
     run_cluster(scenario, [flaky])
+
+
+@pytest.mark.parametrize("items", [[], [3], [3, 4]])
+def test_submitted_items_give_a_list_after_an_older_coordinator_has_stored_them(items, monkeypatch):
+    def without_each(opened, *rest):
+        return JobAccepted(replace(opened, each=False), *rest)
+
+    monkeypatch.setattr(job_runner, "JobAccepted", without_each)
+
+    @flow
+    async def same(number: int) -> int:
+        return number
+
+    async def scenario(sim, coordinator):
+        await coordinator.submit(same, items, each=True, id="items")
+        async with CoordinatorClient(["sim://client"], system=sim.node("other")) as other:
+            assert await other.job("items") == items
+
+    run_cluster(scenario, [same])
 
 
 def test_a_composition_with_a_lambda_or_a_missing_flow_names_it():

@@ -15,7 +15,7 @@ from holon_actors.distributed.backends.cluster import Outcome, Status
 from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
 
-__all__ = ["KeyedWorker", "IN_FLIGHT", "drop_status", "placeholder", "read_statuses", "run_task"]
+__all__ = ["IN_FLIGHT", "KeyedWorker", "drop_status", "placeholder", "read_statuses", "run_task"]
 
 # Ray Client cannot stream from a task, so a status goes through the head's key-value store.
 _NAMESPACE = b"holon"

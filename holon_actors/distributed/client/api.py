@@ -25,7 +25,7 @@ from holon_actors.distributed.client.results import result_of
 from holon_actors.distributed.client.sources import source_of
 from holon_actors.distributed.client.targets import target_of
 from holon_actors.distributed.errors import JobNotFound
-from holon_actors.distributed.messages import PROTOCOL, CancelJob, OpenJob
+from holon_actors.distributed.messages import EACH, PROTOCOL, CancelJob, OpenJob
 from holon_actors.distributed.nested_jobs import current_nesting
 from holon_actors.distributed.reports import DescribeJob, DescribeJobs, JobDetails, JobInfo, LogLine
 from holon_actors.flows import current_context
@@ -103,8 +103,9 @@ class JobApi:
         """
         check_reduce(reduce, partition, each=each)
         options = timeout, priority, hash_key, wait_for_workers
+        joining = EACH if each else name_of(reduce)
         job, check = self._job_of(
-            served, *options, job_id=id, each=each, durable=True, reduce=name_of(reduce)
+            served, *options, job_id=id, each=each, durable=True, reduce=joining
         )
         job.reduce = reduce
         try:
@@ -214,10 +215,12 @@ class JobApi:
         try:
             async with aclosing(source_of(items, job.changed)) as source:
                 feeder = Feeder(self._contact, job, source, check)
+                job.on_part = feeder.on_part
                 async with aclosing(feeder.results(ordered=ordered)) as results:
                     async for result in results:
                         yield result
         finally:
+            job.on_part = None  # or a cycle would keep the unread results
             self._contact.close(job)
 
     def _job_of(

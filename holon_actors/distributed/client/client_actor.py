@@ -222,6 +222,7 @@ class Contact:
         if self.protocol < PROTOCOL and (error := _unknown_option(job.opened)) is not None:
             raise error
         self.jobs[job.opened.id] = job
+        job.held_from = None
         job.may_run = self.leader is not None
         self.send(job.opened if job.opened.flow else FollowJob(job.opened.id, PROTOCOL))
 

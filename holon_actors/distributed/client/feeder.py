@@ -10,6 +10,7 @@ from holon_actors.distributed.client.input_check import InputCheck
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.pieces import packed_items
 from holon_actors.distributed.client.sources import Source
+from holon_actors.distributed.messages import HoldJob
 
 __all__ = ["BYTES_AHEAD", "Feeder"]
 
@@ -37,6 +38,9 @@ class Feeder:
         self._is_complete = False
         self._input_error: Exception | None = None
         self._read = 0  # results that the caller has
+        self._unread: dict[int, int] = {}  # the bytes of each part, by its first task
+        self._unread_bytes = 0
+        self._stop = 0  # after the last task that has a result
 
     async def results(self, *, ordered: bool) -> AsyncGenerator[Any, None]:
         """Yield all results."""
@@ -63,8 +67,30 @@ class Feeder:
         """Remove and return results that are there, or None."""
         results = self._job.results
         start = self._read if ordered else next(iter(results), None)
-        found = None if start is None else results.pop(start, None)
-        return None if found is None else found[1]
+        if start not in results:
+            return None
+        self._unread_bytes -= self._unread.pop(start)
+        self._hold_or_release()
+        part: list[Any] = results.pop(start)[1]
+        return part
+
+    def on_part(self, start: int, stop: int, size: int) -> None:
+        """Count results that have come."""
+        self._unread[start] = size
+        self._unread_bytes += size
+        self._stop = max(self._stop, stop)
+        self._hold_or_release()
+
+    def _hold_or_release(self) -> None:
+        """Stop the tasks that were sent while results were small, if too many large ones wait. The
+        tasks before the last result go on: the reader may need them first.
+        """
+        job = self._job
+        is_full = self._unread_bytes > BYTES_AHEAD and len(self._unread) > (job.slots or 0) + 1
+        start = self._stop if is_full else None
+        if start != job.held_from and self._contact.protocol:
+            job.held_from = start
+            self._contact.send(HoldJob(job.opened.id, start))
 
     def _feed(self, *, reader_waits: bool) -> None:
         """Send items until there are enough for all workers, or none are there."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -45,6 +46,8 @@ class OpenedJob:
         self.result_bytes = 0  # of all that have come
         self.received = Spans()
         self.results: dict[int, tuple[int, Any]] = {}  # by first task: the next task, and results
+        self.on_part: Callable[[int, int, int], None] | None = None  # its tasks, and its bytes
+        self.held_from: int | None = None  # as sent with `HoldJob`
         self.ended: JobEnded | None = None
         self.is_cancelled = False  # here; the coordinator may not know yet
         self.may_run = False  # a coordinator has had it
@@ -93,9 +96,10 @@ class OpenedJob:
     def on_results(self, message: Results) -> None:
         """Take in results. Those that are there already are left out."""
         value: Any = None
+        size = 0
         if message.results is not None:
-            value = unpack(message.results)
-            self.result_bytes += size_of(message.results)
+            value, size = unpack(message.results), size_of(message.results)
+            self.result_bytes += size
         is_slice = self.opened.slice_of is not None
         for start, stop in message.fresh:
             for first, last in self.received.add(start, stop):
@@ -106,6 +110,8 @@ class OpenedJob:
                     )
                 self.results[first] = (last, part)
                 self._forget_input(first, last)
+                if self.on_part is not None:
+                    self.on_part(first, last, size)
         self.wanted = message.wanted or self.wanted
         self.slots = message.slots or self.slots
         self.changed.set()

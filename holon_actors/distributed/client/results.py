@@ -39,7 +39,7 @@ async def result_of(
             if _is_kept(job, first):  # else the job runs again, or another task has fetched it
                 await _fetch(contact, job, first)
     parts = [part for _, (_, part) in sorted(job.results.items())]
-    if job.opened.each:
+    if job.opened.gives_list:
         return [result for part in parts for result in part]
     if job.opened.slice_of is None:
         return parts[0][0]  # one task, with the whole input

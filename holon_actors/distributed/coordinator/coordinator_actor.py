@@ -23,6 +23,7 @@ from holon_actors.distributed.messages import (
     CoordinatorAddresses,
     Enlist,
     FollowJob,
+    HoldJob,
     Leading,
     OpenJob,
     SlotsChanged,
@@ -45,7 +46,7 @@ _OF_WORKERS = frozenset(
         *(KeptSent, SlotsChanged, WorkerLeaving, WorkerReady),
     }
 )
-_OF_CLIENTS = frozenset({OpenJob, AddInput, FollowJob, CancelJob})
+_OF_CLIENTS = frozenset({OpenJob, AddInput, FollowJob, HoldJob, CancelJob})
 
 Tell = Callable[[ActorRef[Any], Any], None]
 MakeRunner = Callable[[int, Tell, Mapping[str, str]], JobRunner]
@@ -223,6 +224,8 @@ class CoordinatorActor(Actor):
                 runner.add_input(message, sender)
             case FollowJob(job=job, protocol=protocol):
                 runner.follow(job, sender, protocol)
+            case HoldJob(job=job, start=start):
+                runner.hold(job, start, sender)
             case CancelJob(job=job, withdrawn=withdrawn):
                 runner.cancel(job, sender if withdrawn else None)
 

@@ -317,7 +317,7 @@ class JobRunner:
             error = described(JobNotFound(f"no job {job_id!r} is known to the coordinator"))
             self._tell(client, JobEnded(job_id, "unknown", error=error))
             return
-        if stored.opened.each and not protocol:
+        if stored.opened.gives_list and not protocol:
             error = described(JobError(f"job {job_id!r} needs a client of a newer release"))
             self._tell(client, JobEnded(job_id, "unknown", error=error))
             return
@@ -339,6 +339,12 @@ class JobRunner:
         job = self.jobs.get(job_id)
         if job is not None and (client is None or job.client == client):
             self._end(job, JobEnded(job_id, "cancelled"))
+
+    def hold(self, job_id: str, start: int | None, client: Ref) -> None:
+        """Begin no tasks of a client's map from `start` on, or all again without one."""
+        job = self.jobs.get(job_id)
+        if job is not None and job.client == client and job.tasks is not None:
+            self._scheduler.hold(job_id, start)
 
     def lose_client(self, client: Ref) -> None:
         """End the jobs of a client that is gone, but for those that are durable."""

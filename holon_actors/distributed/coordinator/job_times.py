@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable
-
-from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
+from holon_actors.distributed.reports import JobTrace, WorkerShare
 
 __all__ = ["JobTimes"]
 

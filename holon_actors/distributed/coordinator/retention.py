@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from holon_actors.distributed.coordinator.stored_jobs import StoredJobs
-from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.scheduling import SchedulingSettings
 
 __all__ = ["Retention"]

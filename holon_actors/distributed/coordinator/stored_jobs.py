@@ -196,7 +196,7 @@ def _decoded(job: StoredJob | _Encoded) -> StoredJob:
     if isinstance(job, StoredJob):
         return job
     opened, done, results, log, trace, shares, own = marshal.loads(job[2])  # noqa: S302  # its own
-    workers = [WorkerShare(*share) for share in shares]
+    times: list[Any] = [*(trace or ()), [WorkerShare(*share) for share in shares]]
     return StoredJob(
         OpenJob(**dict(zip(_OPENED, opened, strict=True))),
         [],
@@ -206,6 +206,6 @@ def _decoded(job: StoredJob | _Encoded) -> StoredJob:
             for start, stop, fresh, value, code in results
         ],
         log=[LogLine(*line) for line in log],
-        trace=None if trace is None else JobTrace(*[*trace, workers]),
+        trace=None if trace is None else JobTrace(*times),
         **dict(zip(_OWN, own, strict=True)),
     )

@@ -61,7 +61,7 @@ class JobTasks:
     """
 
     __slots__ = (
-        *("code", "deaths", "done", "end", "is_growing", "is_queued", "leases"),
+        *("code", "deaths", "done", "end", "held_from", "is_growing", "is_queued", "leases"),
         *("pace_s", "piece", "plan", "retried", "suspects", "task_bytes", "waiting", "work"),
     )
 
@@ -75,6 +75,7 @@ class JobTasks:
         self.suspects = Spans()  # have to run alone, as the next death is the last
         self.done = Spans()
         self.end = ENDLESS  # tasks from here on are not needed
+        self.held_from: int | None = None  # tasks from here on wait for the job's reader
         self.is_growing = False  # more input will come
         self.is_queued = False  # in a line
         self.leases: dict[int, Lease] = {}
@@ -86,6 +87,11 @@ class JobTasks:
     def has_tasks(self) -> bool:
         """Whether any tasks wait or run."""
         return bool(self.waiting.count or self.suspects.count or self.leases)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether all tasks that wait have to wait for the job's reader."""
+        return self.held_from is not None and not self.waiting.common(0, self.held_from)
 
     def take(self, slots: int, settings: SchedulingSettings) -> Span:
         """Remove a batch from those that wait. `slots` is the number of calls that all workers

@@ -46,7 +46,7 @@ class Scheduler:
 
     Of the flows that wait with the same priority, the one that has the fewest slots goes first.
 
-    Invariant: a job that has tasks that wait is in the line of its work, or is paused.
+    Invariant: a job that has tasks that wait is in the line of its work, or is paused or held.
     """
 
     def __init__(
@@ -218,6 +218,12 @@ class Scheduler:
         """Go on with the jobs of a reader that was paused."""
         self._queue_again(self.paused.pop(reader))
 
+    def hold(self, job_id: str, start: int | None) -> None:
+        """Begin no tasks of a job from `start` on, or all again without one."""
+        job = self.jobs[job_id]
+        job.held_from = start
+        self._queue(job)
+
     def end_at(self, job_id: str, task: int) -> list[Lease]:
         """Give up the tasks of a job from `task` on. Returns the leases that are to be
         cancelled.
@@ -261,8 +267,8 @@ class Scheduler:
                 self.paused[job.plan.reader].append(job)
                 continue
             job.is_queued = False
-            if not job.waiting.count:
-                continue  # it was removed
+            if not job.waiting.count or job.is_held:
+                continue  # it was removed, or `hold` queues it again
             work.turn = next(self._turns)
             span = job.take(work.slots, self._settings)
             worker = self.workers[self._chosen(work, job, span, now).endpoint.instance]

@@ -132,6 +132,10 @@ class Cluster:
         if self.runner.jobs:
             self.runner.cancel(self.rng.choice(list(self.runner.jobs)))
 
+    def hold(self):
+        start = self.rng.choice([None, None, 0, 2])
+        self.runner.hold(f"j{self.rng.randrange(4)}", start, "client")
+
     def answer(self):
         if not self.batches:
             return
@@ -166,6 +170,7 @@ class Cluster:
             self.change_worker: 3,
             self.open: 3,
             self.add_input: 5,
+            self.hold: 1,
             self.cancel: 1.5,
             self.answer: 20,
             self.tick: 4,
@@ -179,6 +184,8 @@ class Cluster:
         """Let all faults end, and the jobs run to their end."""
         self.is_faulty = False
         self.busy.clear()
+        for job in self.runner.jobs:
+            self.runner.hold(job, None, "client")
         for name in self.workers:
             self.runner.change_slots(name, SlotsChanged(0, 0))
             worker = self.scheduler.workers[name]
