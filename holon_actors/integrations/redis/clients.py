@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import time
 import weakref
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 from redis import exceptions
 from redis.asyncio import ConnectionPool, Redis, RedisCluster
+from redis.asyncio.client import PubSub
 from redis.asyncio.cluster import ClusterNode
 from redis.asyncio.connection import (
     AbstractConnection,
@@ -23,12 +26,18 @@ from holon_actors.integrations.redis.failures import OUTAGES, classified, name_c
 from holon_actors.integrations.redis.sentinel import PrimaryWatcher
 from holon_actors.integrations.redis.urls import RedisUrl
 
-__all__ = ["make_client"]
+__all__ = ["ClusterClient", "make_client"]
 
 ANSWER_S = 10.0  # also of reads that wait for entries, which are asked to wait for less
 TRIES = 3
 CONNECTIONS_MAX = 2**31  # each call in flight has one, and a pool that is full refuses the next
 ROLE_CHECK_S = 1.0
+# Options that a connection to one node does not take.
+_OF_CLUSTER = {
+    *("require_full_coverage", "dynamic_startup_nodes", "reinitialize_steps"),
+    *("read_from_replicas", "load_balancing_strategy", "topology_refresh_min_interval"),
+    "connection_error_retry_attempts",
+}
 
 
 class _ToPrimary(AbstractConnection):
@@ -147,11 +156,12 @@ class _SentinelClient(_Client):
             await super().aclose(close_connection_pool)
 
 
-class _ClusterClient(RedisCluster):
+class ClusterClient(RedisCluster):
     """redis-py has one class for a cluster that is down, a wrong login and a misuse."""
 
     def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
         self._addresses = url.addresses
+        self._node_options = {name: options[name] for name in options.keys() - _OF_CLUSTER}
         nodes = [ClusterNode(host, port) for host, port in url.addresses]
         super().__init__(startup_nodes=nodes, ssl=url.uses_tls, **options)
         kind = self.connection_kwargs["connection_class"] = _Tls if url.uses_tls else _Tcp
@@ -179,6 +189,27 @@ class _ClusterClient(RedisCluster):
                 raise
             self._restore_addresses()
             raise _of_discovery(error) from error
+
+    async def publish(self, channel: Any, message: Any, **options: Any) -> Any:  # type: ignore[override]
+        if hasattr(RedisCluster, "publish"):
+            return await super().publish(channel, message, **options)
+        await self.initialize()  # redis-py before 7
+        node = self.get_node_from_key(channel)
+        return await self.execute_command("PUBLISH", channel, message, target_nodes=node)
+
+    @asynccontextmanager
+    async def subscription(self, channel: str, failures: int) -> AsyncIterator[PubSub]:
+        """Connect to one node. Each gets all messages, but PUBLISH counts only the subscribers at
+        the node that has the channel's slot.
+        """
+        await self.initialize()
+        known = [self.get_node_from_key(channel), *self.get_nodes()]
+        addresses = [*dict.fromkeys([(n.host, n.port) for n in known if n] + self._addresses)]
+        host, port = addresses[failures % len(addresses)]
+        options = {**self._node_options, "host": host, "port": port, "retry": Retry(NoBackoff(), 0)}
+        kind = self.connection_kwargs["connection_class"]
+        async with Redis.from_pool(_pool(kind, options)) as node, node.pubsub() as found:
+            yield found
 
     def _restore_addresses(self) -> None:
         """redis-py replaces the addresses of the URL with those of the nodes, which can change."""
@@ -216,7 +247,7 @@ def make_client(url: RedisUrl) -> Redis:
         **url.options,
     }
     if url.kind == "cluster":
-        return _ClusterClient(url, options)  # type: ignore[return-value]
+        return ClusterClient(url, options)  # type: ignore[return-value]
     if url.kind == "sentinel":
         return _SentinelClient(url, options)
     if not url.addresses:

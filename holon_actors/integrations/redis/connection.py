@@ -10,9 +10,20 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.errors import ConfigError, MissingExtra
 
 if TYPE_CHECKING:
-    from redis.asyncio import Redis
+    from contextlib import AbstractAsyncContextManager
 
-__all__ = ["connect", "disconnect", "error_kinds", "is_outage", "refusal", "socket_timeout_s"]
+    from redis.asyncio import Redis
+    from redis.asyncio.client import PubSub
+
+__all__ = [
+    "connect",
+    "disconnect",
+    "error_kinds",
+    "is_outage",
+    "refusal",
+    "socket_timeout_s",
+    "subscription",
+]
 
 
 def connect(url: str, what: str) -> Redis:
@@ -39,6 +50,15 @@ def connect(url: str, what: str) -> Redis:
 async def disconnect(client: Redis) -> None:
     """Close a client of `connect`. It connects again if it is used again."""
     await client.aclose()
+
+
+def subscription(client: Redis, channel: str, failures: int) -> AbstractAsyncContextManager[PubSub]:
+    """Return a connection for a subscription. In a cluster, each failure leads to another node."""
+    from holon_actors.integrations.redis import clients  # noqa: PLC0415  # needs the extra
+
+    if isinstance(client, clients.ClusterClient):
+        return client.subscription(channel, failures)
+    return client.pubsub()
 
 
 def socket_timeout_s(client: Any) -> float | None:

@@ -18,12 +18,13 @@ FREE_S = 2.0  # longer: a caller that was cancelled waits longer for a server th
 _logger = logging.getLogger("holon_actors")
 
 
-async def free(client: Redis, key: str, owner: str) -> None:
+async def free(client: Redis, key: str, owner: str) -> bool:
     """Free a key if `owner` has it. A failure would hide what became of the work under the lock, so
-    it is only logged.
+    it is only logged. Returns False if Redis says that `owner` did not have it.
     """
     try:
         async with asyncio.timeout(FREE_S):
-            await client.register_script(UNLOCK)([key], [owner])
+            return bool(await client.register_script(UNLOCK)([key], [owner]))
     except Exception as error:  # noqa: BLE001  # the key expires
-        _logger.warning("%s could not be released, and is left to expire: %r", key, error)
+        _logger.warning("%s could not be released, and is left to expire: %s", key, error)
+        return True

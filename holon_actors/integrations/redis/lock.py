@@ -11,22 +11,25 @@ from types import TracebackType
 from holon_actors import errors
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.redis.connection import connect, disconnect
+from holon_actors.integrations.redis.connection import connect, disconnect, is_outage
+from holon_actors.integrations.redis.eviction import LOCKS, eviction_check
 from holon_actors.integrations.redis.freeing import free
 from holon_actors.integrations.redis.scripts import LOCK, RENEW
+from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["LockLost", "RedisLock"]
 
 LOOK_S = 0.05
+_GONE = "expired while it was held, or Redis lost it (eviction, failover or restart)"
 
 _logger = logging.getLogger("holon_actors")
 
 
 @wire_named("holon_actors.integrations.redis.lock.LockLost")
 class LockLost(errors.LockLost, RuntimeError):
-    """The lock expired while it was held, because Redis could not be reached in time."""
+    """The lock was lost while it was held: it could not be renewed in time, or Redis lost it."""
 
 
 class RedisLock:
@@ -42,11 +45,13 @@ class RedisLock:
     def __init__(self, *, url: str, name: str, ttl: float = 10.0) -> None:
         check_seconds("ttl", ttl)
         self._client = connect(url, "RedisLock")
+        self._eviction = eviction_check(url, LOCKS)
         self._keys = [f"{{{name}}}:lock", f"{{{name}}}:fence"]
         self._ttl_ms = max(1, int(1000 * ttl))
         self._owner = f"{os.getpid()}-{secrets.token_hex(8)}"
         self._holding: asyncio.Task[None] | None = None
         self._user: asyncio.Task[object] | None = None  # in the block, and not told of a loss
+        self._loss = ""
         self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
 
     async def __aenter__(self) -> int:
@@ -56,7 +61,9 @@ class RedisLock:
         await self._turn.acquire()
         try:
             token, asked_at = await self._take()
-        except BaseException:
+        except BaseException as error:
+            if is_outage(error):
+                mark_store_outage(error)
             await self._end_turn()
             raise
         self._user = asyncio.current_task()
@@ -68,6 +75,8 @@ class RedisLock:
         """Return the token, and when it was asked for: the server counts from no earlier time."""
         take = self._client.register_script(LOCK)
         clock = asyncio.get_running_loop().time
+        if self._eviction.is_due:
+            await self._eviction.run(self._client, self._keys[0])
         while True:
             asked_at = clock()
             try:
@@ -93,17 +102,18 @@ class RedisLock:
                 try:
                     is_held = await renew(self._keys[:1], [self._owner, self._ttl_ms])
                 except Exception as error:  # noqa: BLE001  # it may be back in time
-                    _logger.warning("a lock could not be renewed: %r", error)
+                    _logger.warning("a lock could not be renewed: %s", error)
                     continue
                 end.cancel()
                 if is_held:
                     end = loop.call_at(asked_at + ttl_s, self._lose)
                 else:
-                    self._lose()
+                    self._lose(_GONE)
         finally:
             end.cancel()
 
-    def _lose(self) -> None:
+    def _lose(self, how: str = "expired while it was held") -> None:
+        self._loss = how
         user, self._user = self._user, None
         if user is not None and self._holding is not None:
             self._holding.cancel()
@@ -123,14 +133,16 @@ class RedisLock:
                 task = asyncio.current_task()
                 assert task is not None
                 task.uncancel()
-                raise LockLost(f"{self._keys[0]} expired while it was held") from error
+                lost = LockLost(f"{self._keys[0]} {self._loss}")
+                mark_store_outage(lost)
+                raise lost from error
         finally:
             await self._end_turn(frees=not is_lost)
 
     async def _end_turn(self, *, frees: bool = False) -> None:
         try:
-            if frees:
-                await free(self._client, self._keys[0], self._owner)
+            if frees and not await free(self._client, self._keys[0], self._owner):
+                _logger.warning("%s %s", self._keys[0], _GONE)
         finally:
             try:
                 await disconnect(self._client)

@@ -5,19 +5,33 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import math
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, register_message
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.redis.connection import connect, disconnect, error_kinds
+from holon_actors.integrations.redis.connection import (
+    connect,
+    disconnect,
+    is_outage,
+    refusal,
+    socket_timeout_s,
+    subscription,
+)
 from holon_actors.typed_values.served_values import served_json
+
+if TYPE_CHECKING:
+    from redis.asyncio.client import PubSub
 
 __all__ = ["ChannelMessage", "RedisPubSub"]
 
 AWAY_S = 0.5
+READ_S = 0.5  # QUIET_S is a multiple of it
+QUIET_S = 2.0  # after this long without a message, the server has to prove that it responds
 
 _logger = logging.getLogger("holon_actors")
 
@@ -42,8 +56,6 @@ class RedisPubSub(ClosedByBlock):
 
     def __init__(self, *, url: str) -> None:
         self._client = connect(url, "RedisPubSub")
-        if not hasattr(self._client, "pubsub"):  # a cluster, and redis-py before 7: ask one node
-            self._client = connect(url.replace("+cluster", "", 1), "RedisPubSub")
         self._listening: dict[str, asyncio.Task[None]] = {}
 
     async def subscribe(self, channel: str, actor: ActorRef[Any]) -> None:
@@ -64,24 +76,60 @@ class RedisPubSub(ClosedByBlock):
     async def _listen(
         self, channel: str, actor: ActorRef[Any], subscribed: asyncio.Future[None]
     ) -> None:
-        from redis.exceptions import AuthenticationError  # noqa: PLC0415  # an extra
+        from redis.exceptions import AuthenticationError, RedisError  # noqa: PLC0415  # an extra
+
+        failures, is_failing = 0, False
+
+        def on_subscribed() -> None:
+            nonlocal is_failing
+            is_failing = False
+            if subscribed.done():
+                _logger.warning("channel %s: subscribed again; messages may be lost", channel)
+            else:
+                subscribed.set_result(None)
 
         while actor.is_alive:
             try:
-                async with self._client.pubsub() as found:
-                    await found.subscribe(channel)
-                    while actor.is_alive:
-                        message = await found.get_message(timeout=1.0)
-                        if not subscribed.done():
-                            subscribed.set_result(None)
-                        if message is not None and message["type"] == "message":
-                            actor.tell(ChannelMessage(channel, _value(message["data"])))
-            except error_kinds() as error:
-                if isinstance(error, AuthenticationError) and not subscribed.done():
-                    text = f"channel {channel}: Redis rejected the login: {error}"
-                    raise ConfigError(text) from error
-                _logger.warning("channel %s: Redis is unreachable: %s", channel, error)
+                async with subscription(self._client, channel, failures) as found:
+                    await self._deliver(found, channel, actor, on_subscribed)
+            except (RedisError, OSError) as error:
+                if not subscribed.done() and not is_outage(error):
+                    if isinstance(error, AuthenticationError):
+                        raise ConfigError(f"channel {channel}: {refusal(error)}") from error
+                    raise
+                if not is_failing:
+                    reason = refusal(error) or f"Redis is unreachable: {error}"
+                    _logger.warning("channel %s: %s", channel, reason)
+                failures, is_failing = failures + 1, True
                 await asyncio.sleep(AWAY_S)
+
+    async def _deliver(
+        self, found: PubSub, channel: str, actor: ActorRef[Any], on_subscribed: Callable[[], None]
+    ) -> None:
+        """Deliver messages. A server that hangs keeps its connections open, so after a silence the
+        subscription is repeated: Redis confirms that, and unlike PING it needs no other permission.
+        """
+        limit_s = socket_timeout_s(self._client) or math.inf
+        await found.subscribe(channel)
+        assert found.connection is not None
+        connects = _Connects()
+        found.connection.register_connect_callback(connects.note)  # type: ignore[no-untyped-call]
+        silent_s = 0.0  # counted in reads, so that a blocked event loop is not taken for silence
+        while actor.is_alive:
+            message = await found.get_message(timeout=READ_S)
+            if message is None:
+                silent_s += READ_S
+                if silent_s >= QUIET_S + limit_s:
+                    raise TimeoutError(f"no response in {limit_s:g} s")
+                if silent_s == QUIET_S:
+                    await found.subscribe(channel)
+                continue
+            silent_s = 0.0
+            if message["type"] == "message":
+                actor.tell(ChannelMessage(channel, _value(message["data"])))
+            elif connects.is_new:
+                connects.is_new = False
+                on_subscribed()
 
     async def publish(self, channel: str, value: Any) -> int:
         """Publish a value as JSON. Returns the number of subscribers."""
@@ -91,6 +139,15 @@ class RedisPubSub(ClosedByBlock):
         """Cancel all subscriptions."""
         await end_tasks(*self._listening.values())
         await disconnect(self._client)
+
+
+class _Connects:
+    """Notices that redis-py has reconnected, which it does without an error."""
+
+    is_new = True
+
+    def note(self, _connection: object) -> None:
+        self.is_new = True
 
 
 def _value(data: bytes) -> Any:

@@ -10,16 +10,24 @@ __all__ = [
     "LOCK",
     "RENEW",
     "RENEW_KEY",
+    "SERVER_INFO",
     "TAKE",
     "UNLOCK",
 ]
 
 # Take a lock for ARGV[2], and return a number that is larger than that of any owner before.
+# Owner ARGV[1] may have it already, if the response to its last request was lost.
 LOCK = """
-if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
-  return redis.call('INCR', KEYS[2])
-end
-return false
+local owner = redis.call('GET', KEYS[1])
+if owner and owner ~= ARGV[1] then return false end
+redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+return redis.call('INCR', KEYS[2])
+"""
+
+# INFO of the server that has KEYS[1], or nothing if that command is denied.
+SERVER_INFO = """
+local info = redis.pcall('INFO')
+return type(info) == 'string' and info
 """
 
 # Hold a lock for ARGV[2] more, or give it back, if it is still that of owner ARGV[1].
@@ -59,20 +67,21 @@ return 0
 """
 
 # Take an idempotency key, or return its record: state, fingerprint and answer. ARGV: fingerprint,
-# hold, whether a lost call is taken over, how long a lost one is remembered, and the owner.
+# hold, whether a lost call is taken over, how long a lost one is remembered, the owner, and an id
+# of the request, which the client sends again if the response was lost.
 BEGIN_KEY = """
-local state, print, answer, held = unpack(
-  redis.call('HMGET', KEYS[1], 'state', 'print', 'answer', 'held'))
+local state, print, answer, held, request = unpack(
+  redis.call('HMGET', KEYS[1], 'state', 'print', 'answer', 'held', 'request'))
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + clock[2] / 1000
-if state then
+if state and request ~= ARGV[6] then
   if state == 'running' and now >= tonumber(held) then state = 'lost' end
   if not (state == 'lost' and ARGV[3] == '1' and print == ARGV[1]) then
     return {state, print, answer or ''}
   end
 end
 redis.call('HSET', KEYS[1], 'state', 'running', 'print', ARGV[1], 'held', now + ARGV[2],
-  'owner', ARGV[5])
+  'owner', ARGV[5], 'request', ARGV[6])
 redis.call('PEXPIRE', KEYS[1], ARGV[4])
 return false
 """
@@ -82,15 +91,27 @@ _IF_OWNER = """
 local state, owner = unpack(redis.call('HMGET', KEYS[1], 'state', 'owner'))
 if state ~= 'running' or owner ~= ARGV[1] then return 0 end
 """
+# Write the record of a running call again, if Redis has lost it. ARGV[4] is its fingerprint, and
+# ARGV[5] how long it is remembered. The steps then return 2.
+_RESTORE = """
+local outcome = 1
+if ARGV[4] and redis.call('EXISTS', KEYS[1]) == 0 then
+  redis.call('HSET', KEYS[1], 'state', 'running', 'print', ARGV[4], 'held', 0, 'owner', ARGV[1])
+  redis.call('PEXPIRE', KEYS[1], ARGV[5])
+  outcome = 2
+end
+"""
 # Hold the key for ARGV[2] more.
-RENEW_KEY = f"""{_IF_OWNER}
+RENEW_KEY = f"""{_RESTORE}{_IF_OWNER}
 local clock = redis.call('TIME')
-return redis.call('HSET', KEYS[1], 'held', clock[1] * 1000 + clock[2] / 1000 + ARGV[2])
+redis.call('HSET', KEYS[1], 'held', clock[1] * 1000 + clock[2] / 1000 + ARGV[2])
+return outcome
 """
 # Keep the answer ARGV[2] for ARGV[3].
-FINISH_KEY = f"""{_IF_OWNER}
+FINISH_KEY = f"""{_RESTORE}{_IF_OWNER}
 redis.call('HSET', KEYS[1], 'state', 'done', 'answer', ARGV[2])
-return redis.call('PEXPIRE', KEYS[1], ARGV[3])
+redis.call('PEXPIRE', KEYS[1], ARGV[3])
+return outcome
 """
 FORGET_KEY = f"""{_IF_OWNER}
 return redis.call('DEL', KEYS[1])

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import hashlib
+import itertools
 import logging
 import os
 import secrets
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, TypeVar
 
 from holon_transports.codec import dumps, loads
 
 from holon_actors.integrations.closing import ClosedByBlock
-from holon_actors.integrations.redis.connection import connect, disconnect
+from holon_actors.integrations.consuming.ending import end_tasks
+from holon_actors.integrations.redis.connection import connect, disconnect, is_outage
+from holon_actors.integrations.redis.eviction import KEYS, LIMITS, eviction_check
 from holon_actors.integrations.redis.freeing import free
 from holon_actors.integrations.redis.scripts import (
     BEGIN_KEY,
@@ -23,6 +27,7 @@ from holon_actors.integrations.redis.scripts import (
     RENEW_KEY,
     TAKE,
 )
+from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.serving import Record
 
 __all__ = ["RedisStore"]
@@ -30,6 +35,10 @@ __all__ = ["RedisStore"]
 HOLD_S = 10.0  # of a result that somebody computes; it is renewed while that goes on
 LOOK_S = 0.05  # between two looks at a result that somebody else computes
 LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown
+RETRY_S = 0.5  # between two attempts to store a response
+_RESTORED = 2  # see scripts.py
+
+T = TypeVar("T")
 
 _logger = logging.getLogger("holon_actors")
 
@@ -55,10 +64,25 @@ class RedisStore(ClosedByBlock):
         self._renew_key = client.register_script(RENEW_KEY)
         self._finish = client.register_script(FINISH_KEY)
         self._forget = client.register_script(FORGET_KEY)
+        self._key_eviction = eviction_check(url, KEYS)
+        self._limit_eviction = eviction_check(url, LIMITS)
+        self._requests = itertools.count()
+        self._running: dict[str, str] = {}  # the fingerprints of this store's calls, by key
+        self._unstored: dict[str, list[Any]] = {}  # arguments of FINISH_KEY, by key
+        self._storing: asyncio.Task[None] | None = None
+        self._is_refusing = False  # Redis did not accept the last result
 
     async def close(self) -> None:
         """Close the connections."""
-        await disconnect(self._client)
+        try:
+            await end_tasks(self._storing)
+            if self._unstored:
+                _logger.warning(
+                    "the responses for %d idempotency keys were never stored", len(self._unstored)
+                )
+                self._unstored.clear()
+        finally:
+            await disconnect(self._client)
 
     # --- results ---
 
@@ -66,34 +90,59 @@ class RedisStore(ClosedByBlock):
         self, name: str, value: Any, ttl: float | None, compute: Callable[[], Awaitable[Any]]
     ) -> Any:
         """Return the result of a flow for an input. Only one of several concurrent callers computes
-        it.
+        it. While Redis rejects writes, results are computed and not stored.
         """
         digest = hashlib.blake2b(dumps(_in_order(value)), digest_size=16).hexdigest()
         key = f"{self._prefix}:result:{{{name}:{digest}}}"
         lock, owner = f"{key}:lock", secrets.token_hex(8)
-        while (known := await self._client.get(key)) is None:
-            if not await self._locked(lock, owner):
+        while (known := await _marked(self._client.get(key))) is None:
+            is_locked = await _marked(self._locked(lock, owner))
+            if is_locked is None:
+                return await compute()
+            if not is_locked:
                 await asyncio.sleep(LOOK_S)
                 continue
             try:
-                known = await self._client.get(key)  # somebody may have been quicker
+                known = await _marked(self._client.get(key))  # somebody may have been quicker
                 if known is not None:
                     break
                 result = await self._held(lock, owner, compute())
-                expires_ms = None if ttl is None else max(1, int(1000 * ttl))
-                await self._client.set(key, dumps(result), px=expires_ms)
+                await self._keep(key, dumps(result), ttl)
                 return result
             finally:
                 await free(self._client, lock, owner)
         return loads(bytes(known))  # type: ignore[arg-type]  # no text was asked for
 
-    async def _locked(self, lock: str, owner: str) -> bool:
-        """Take the lock of a result, unless somebody has it."""
+    async def _keep(self, key: str, data: bytes, ttl: float | None) -> None:
+        """Store a result. An outage must not keep it from its caller."""
+        try:
+            await self._client.set(key, data, px=None if ttl is None else max(1, int(1000 * ttl)))
+        except Exception as error:
+            if not is_outage(error):
+                raise
+            self._note_refusal(error)
+        else:
+            self._is_refusing = False
+
+    def _note_refusal(self, error: Exception) -> None:
+        if not self._is_refusing:
+            _logger.warning("results are not cached until Redis accepts writes again: %s", error)
+        self._is_refusing = True
+
+    async def _locked(self, lock: str, owner: str) -> bool | None:
+        """Take the lock of a result, unless somebody has it. None if Redis rejects writes."""
+        from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
+
         try:
             return bool(await self._client.set(lock, owner, nx=True, px=int(1000 * HOLD_S)))
         except asyncio.CancelledError:  # the server may have given it
             await free(self._client, lock, owner)
             raise
+        except ResponseError as error:
+            if not is_outage(error):
+                raise
+            self._note_refusal(error)
+            return None
 
     async def _held(self, lock: str, owner: str, work: Awaitable[Any]) -> Any:
         """Await a result, and hold the lock meanwhile."""
@@ -103,7 +152,7 @@ class RedisStore(ClosedByBlock):
                 try:
                     await self._renew([lock], [owner, int(1000 * HOLD_S)])
                 except Exception as error:  # noqa: BLE001  # another replica computes it too, at worst
-                    _logger.warning("%s could not be renewed: %r", lock, error)
+                    _logger.warning("%s could not be renewed: %s", lock, error)
             return task.result()
         finally:
             task.cancel()
@@ -113,7 +162,9 @@ class RedisStore(ClosedByBlock):
     async def take_turn(self, name: str, distance: float, burst: float) -> float:
         """Acquire a permit of a rate limit, or return the seconds until one is available."""
         key = f"{self._prefix}:rate:{name}"
-        wait_ms = await self._take([key], [1000 * distance, 1000 * burst])
+        if self._limit_eviction.is_due:
+            await _marked(self._limit_eviction.run(self._client, key))
+        wait_ms = await _marked(self._take([key], [1000 * distance, 1000 * burst]))
         return float(wait_ms) / 1000
 
     # --- idempotency keys, see `IdempotencyStore` ---
@@ -126,24 +177,85 @@ class RedisStore(ClosedByBlock):
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """Claim a key, or return its record."""
-        arguments: list[Any] = [fingerprint, 1000 * hold, int(again), int(1000 * LOST_S)]
-        found = await self._begin([self._key(key)], [*arguments, self._owner()])
+        if self._key_eviction.is_due:
+            await self._key_eviction.run(self._client, self._key(key))
+        if key in self._unstored:
+            await self._store_response(key)
+        owner = self._owner()
+        arguments: list[Any] = [fingerprint, 1000 * hold, int(again), int(1000 * LOST_S), owner]
+        found = await self._begin([self._key(key)], [*arguments, f"{owner}-{next(self._requests)}"])
         if found is None:
+            self._running[key] = fingerprint
             return None
         state, kept, answer = found
         return Record(kept.decode(), state.decode(), bytes(answer))
 
     async def renew(self, key: str, hold: float) -> None:
         """Extend the hold on a key, unless another server has taken it over."""
-        await self._renew_key([self._key(key)], [self._owner(), 1000 * hold])
+        fingerprint = self._running.get(key) if hold else self._running.pop(key, None)
+        arguments: list[Any] = [self._owner(), 1000 * hold, 0, *_to_restore(fingerprint)]
+        _note_outcome(await self._renew_key([self._key(key)], arguments))
 
     async def finish(self, key: str, answer: bytes, keep: float) -> None:
-        """Store a response, unless another server has taken the key over."""
-        await self._finish([self._key(key)], [self._owner(), answer, int(1000 * keep)])
+        """Store a response, unless another server has taken the key over. After an error of an
+        outage, the store keeps trying until it is closed.
+        """
+        restore = _to_restore(self._running.pop(key, None))
+        self._unstored.setdefault(key, [self._owner(), answer, int(1000 * keep), *restore])
+        try:
+            await self._store_response(key)
+        except BaseException:  # also the cancellation by a caller's timeout
+            if self._storing is None or self._storing.done():
+                retries = self._store_responses()
+                self._storing = asyncio.create_task(retries, context=contextvars.Context())
+            raise
+
+    async def _store_response(self, key: str) -> None:
+        try:
+            _note_outcome(await self._finish([self._key(key)], self._unstored[key]))
+        except Exception as error:
+            if not is_outage(error):
+                self._unstored.pop(key, None)
+            raise
+        self._unstored.pop(key, None)
+
+    async def _store_responses(self) -> None:
+        while self._unstored:
+            await asyncio.sleep(RETRY_S)
+            for key in list(self._unstored):
+                try:
+                    if key in self._unstored:
+                        await self._store_response(key)
+                except Exception as error:  # noqa: BLE001  # `finish` has reported the first failure
+                    _logger.debug("a response is still not stored: %s", error)
 
     async def forget(self, key: str) -> None:
         """Release a key, unless another server has taken it over."""
+        self._running.pop(key, None)
         await self._forget([self._key(key)], [self._owner()])
+
+
+def _to_restore(fingerprint: str | None) -> list[Any]:
+    """Return the arguments with which a script writes a lost record again."""
+    return [] if fingerprint is None else [fingerprint, int(1000 * LOST_S)]
+
+
+def _note_outcome(outcome: int) -> None:
+    if outcome == _RESTORED:
+        _logger.warning(
+            "Redis lost the idempotency key of a running call (eviction, failover or restart). "
+            "It was written again"
+        )
+
+
+async def _marked(command: Awaitable[T]) -> T:
+    """Await a command for a flow, and mark the error of an outage."""
+    try:
+        return await command
+    except Exception as error:
+        if is_outage(error):
+            mark_store_outage(error)
+        raise
 
 
 def _in_order(value: Any) -> Any:

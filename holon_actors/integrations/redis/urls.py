@@ -18,7 +18,12 @@ _FLAGS = (
     *("require_full_coverage", "dynamic_startup_nodes", "read_from_replicas"),
 )
 _FALSE, _TRUE = ("0", "f", "false", "n", "no", "off"), ("1", "t", "true", "y", "yes", "on")
-_NUMBERS = ("reinitialize_steps", "socket_read_size", "min_other_sentinels")
+_NUMBERS = (
+    "reinitialize_steps",
+    "socket_read_size",
+    "min_other_sentinels",
+    "connection_error_retry_attempts",
+)
 _FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 # Their values are Python objects, or Holon's retries take their place.
 _NOT_IN_URLS = (

@@ -84,9 +84,14 @@ class RedisCluster:
 
     def fail_over(self, key: str) -> None:
         """Promote the replica of a key, as an operator does, and wait for that."""
-        replica = self.replica_of(key)
+        primary, replica = self.primary_of(key), self.replica_of(key)
         replica.command("CLUSTER", "FAILOVER")
-        _wait(lambda: _is_primary(replica))
+        _wait(lambda: _is_primary(replica) and not _is_primary(primary))
+        _wait(lambda: primary.command("ROLE")[3] == "connected")
+        name = replica.command("CLUSTER", "MYID")
+        for node, _ in self.nodes:  # each has to know, or it would not vote in the next failover
+            if node.process and node.process.poll() is None:
+                _wait(lambda at=node: f"slave {name}" in at.command("CLUSTER", "NODES"))
 
     def stop(self) -> None:
         """End all nodes."""

@@ -1,0 +1,75 @@
+"""Warns if Redis may evict keys that are not a cache: idempotency keys, locks and rate limits."""
+
+from __future__ import annotations
+
+import logging
+import time
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+from holon_actors.integrations.redis.scripts import SERVER_INFO
+
+if TYPE_CHECKING:
+    from redis.asyncio import Redis
+
+__all__ = ["KEYS", "LIMITS", "LOCKS", "EvictionCheck", "eviction_check"]
+
+CHECK_S = 60.0  # the policy can change, and so can the server
+
+KEYS = "idempotency keys, so a repeated call may run again"
+LOCKS = "locks, so a lock may have two owners"
+LIMITS = "rate limits, so a limit may allow an extra burst"
+
+_logger = logging.getLogger("holon_actors")
+
+
+class EvictionCheck:
+    """Reads the eviction policy now and then, and logs what is new."""
+
+    def __init__(self, risk: str) -> None:
+        self._risk = risk
+        self._due_at = 0.0
+        self._policy = ""
+        self._evicted: dict[str, int] = {}  # by server
+
+    @property
+    def is_due(self) -> bool:
+        """True if `run` should be called."""
+        return time.monotonic() >= self._due_at
+
+    async def run(self, client: Redis, key: str) -> None:
+        """Check the server that has a key. Raises the errors of an outage."""
+        self._due_at = time.monotonic() + CHECK_S
+        try:
+            text = await client.register_script(SERVER_INFO)([key], [])
+        except BaseException:
+            self._due_at = 0.0
+            raise
+        lines = text.decode(errors="replace").splitlines() if isinstance(text, bytes) else []
+        self._note(dict(line.split(":", 1) for line in lines if ":" in line))
+
+    def _note(self, info: dict[str, str]) -> None:
+        # Hosted servers may hide their memory limit.
+        policy = "noeviction" if info.get("maxmemory") == "0" else info.get("maxmemory_policy", "?")
+        is_new, self._policy = policy != self._policy, policy
+        server, evicted = info.get("run_id", ""), int(info.get("evicted_keys", 0))
+        more = evicted - self._evicted.get(server, evicted)
+        self._evicted[server] = evicted
+        if is_new and policy == "?":
+            _logger.info("Redis does not answer INFO: make sure that it does not evict keys")
+        elif is_new and policy != "noeviction":
+            _logger.warning(
+                "Redis has maxmemory-policy %s: when it is full, it evicts %s. Use a server with "
+                "the policy noeviction",
+                policy,
+                self._risk,
+            )
+        if more > 0:
+            _logger.warning("Redis has evicted %d keys. They may include %s", more, self._risk)
+
+
+@lru_cache(maxsize=256)
+def eviction_check(url: str, risk: str) -> EvictionCheck:
+    """Return the check that all clients of a URL share: programs make a lock object per use."""
+    del url
+    return EvictionCheck(risk)
