@@ -1,5 +1,6 @@
 """The values of `--discovery`."""
 
+import click
 import pytest
 
 from holon_actors import mesh
@@ -26,3 +27,21 @@ def test_a_word_that_is_none_of_them_is_refused_as_an_address(holon, tmp_path):
     ended = holon("node", "flows.py", "--port", "0", "--discovery", "avahi")
     assert ended.code == 2
     assert "'avahi'" in ended.err
+
+
+@pytest.mark.parametrize(
+    ("where", "setting", "reason"),
+    [
+        ("etcd:https://127.0.0.1:1", "token_file", "need --discovery consul:URL"),
+        ("consul:http://127.0.0.1:1", "token_file", "is empty"),
+        ("consul:http://127.0.0.1:1", "ca", "https://"),
+        (None, "cert", "https://"),
+        ("etcd:https://127.0.0.1:1", "key", "needs --discovery-cert"),
+        ("etcd:https://127.0.0.1:1", "ca", "no PEM certificates"),
+        ("etcd:https://127.0.0.1:1", "cert", "not a PEM certificate"),
+    ],
+)
+def test_a_token_or_certificate_that_cannot_be_used_is_rejected(tmp_path, where, setting, reason):
+    (tmp_path / "file").write_text("\n")
+    with pytest.raises(click.UsageError, match=reason):
+        discovery_of(where, **{setting: str(tmp_path / "file")})

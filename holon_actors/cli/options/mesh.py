@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -12,6 +13,8 @@ from holon_actors.cli.options.idempotency_store import store_option
 from holon_actors.cli.options.params import DURATION
 
 if TYPE_CHECKING:
+    from ssl import SSLContext
+
     from holon_transports import Curve
 
     from holon_actors.mesh import Discovery
@@ -19,6 +22,9 @@ if TYPE_CHECKING:
 __all__ = ["curve_of", "discovery_of", "heartbeat_option", "node_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+_FILE = click.Path(exists=True, dir_okay=False)
+_TOKEN_SIZE_MAX = 100_000
 
 
 def heartbeat_option(function: F) -> F:
@@ -32,6 +38,21 @@ def heartbeat_option(function: F) -> F:
         help="Heartbeat interval. A lost peer is detected within two intervals. Increase it on "
         "heavily loaded machines.",
     )(function)
+
+
+def _registry_options(function: F) -> F:
+    """Add the token and the certificates for etcd and Consul."""
+    helps = {
+        "--discovery-token-file": "File with the token for Consul. Or put the token itself in "
+        "HOLON_DISCOVERY_TOKEN.",
+        "--discovery-ca": "CA certificates (PEM) to verify etcd or Consul with.  [default: the "
+        "system's]",
+        "--discovery-cert": "Client certificate (PEM) for etcd or Consul.",
+        "--discovery-key": "Private key (PEM) of --discovery-cert, unless that file contains it.",
+    }
+    for flag, text in reversed(helps.items()):
+        function = option(flag, type=_FILE, metavar="FILE", help=text)(function)
+    return function
 
 
 def node_options(function: F) -> F:
@@ -64,10 +85,11 @@ def node_options(function: F) -> F:
         option(
             "--discovery",
             metavar="WHERE",
-            help="Service discovery: comma-separated node addresses, dns:NAME, zeroconf, etcd:URL "
-            "or consul:URL. Put a URL with a password in the environment, or in the file "
-            "named by HOLON_DISCOVERY_FILE.",
+            help="Service discovery: comma-separated node addresses, dns:NAME, zeroconf, "
+            "etcd:URL[,URL...] or consul:URL. Put a URL with a password in the environment, or in "
+            "the file named by HOLON_DISCOVERY_FILE.",
         ),
+        _registry_options,
         option(
             "--max-concurrency",
             type=click.IntRange(min=1),
@@ -101,24 +123,83 @@ def curve_of(key: str | None, authorized: str | None) -> Curve | None:
     return Curve(key, authorized=authorized)
 
 
-def discovery_of(where: str | None) -> Discovery | None:
-    """Return the discovery that `--discovery` names. Raises its errors, such as `MissingExtra`."""
+def discovery_of(
+    where: str | None,
+    *,
+    token_file: str | None = None,
+    ca: str | None = None,
+    cert: str | None = None,
+    key: str | None = None,
+) -> Discovery | None:
+    """Return the discovery that `--discovery` names. Raises its errors, such as `MissingExtra`, and
+    `UsageError` for a token or certificate that it cannot use.
+    """
+    kind, _, rest = (where or "").partition(":")
+    if kind != "consul" and (token_file or os.environ.get("HOLON_DISCOVERY_TOKEN")):
+        raise click.UsageError(
+            "--discovery-token-file and HOLON_DISCOVERY_TOKEN need --discovery consul:URL"
+        )
+    if (ca or cert or key) and not (kind in ("etcd", "consul") and rest.startswith("https://")):
+        raise click.UsageError(
+            "--discovery-ca, --discovery-cert and --discovery-key need "
+            "--discovery etcd:https://... or consul:https://..."
+        )
     if where is None:
         return None
     from holon_actors import InvalidAddress, mesh  # noqa: PLC0415  # not for --help
     from holon_actors.actors.remote.endpoints import named_peer  # noqa: PLC0415  # as above
 
-    kind, _, rest = where.partition(":")
     match kind:
         case "zeroconf":
             return mesh.ZeroconfDiscovery()
         case "dns":
             return mesh.DnsDiscovery(rest.partition("?")[0], peer=named_peer(rest) or None)
         case "etcd":
-            return mesh.EtcdDiscovery(rest)
+            return mesh.EtcdDiscovery(rest, ssl=_ssl_of(ca, cert, key))
         case "consul":
-            return mesh.ConsulDiscovery(rest)
+            return mesh.ConsulDiscovery(
+                rest, token=_token_of(token_file), ssl=_ssl_of(ca, cert, key)
+            )
     try:
         return mesh.StaticDiscovery([each.strip() for each in where.split(",") if each.strip()])
     except InvalidAddress as error:
         raise click.UsageError(f"--discovery: {error}") from error
+
+
+def _token_of(path: str | None) -> str | None:
+    """Return the token for Consul. Without one of Holon's, use the variables of Consul's tools."""
+    from holon_actors.cli.input.documents import read_bytes  # noqa: PLC0415  # rarely needed
+
+    token, source = os.environ.get("HOLON_DISCOVERY_TOKEN"), "--discovery-token-file"
+    if path and token:
+        raise click.UsageError(f"use either {source} or HOLON_DISCOVERY_TOKEN, not both")
+    if not (path or token):
+        source = "CONSUL_HTTP_TOKEN_FILE"
+        path, token = os.environ.get(source), os.environ.get("CONSUL_HTTP_TOKEN")
+    if path:
+        token = read_bytes(path, source, _TOKEN_SIZE_MAX).decode("utf-8-sig", "replace").strip()
+        if not token:
+            raise click.UsageError(f"{source}: {path!r} is empty")
+    return token.strip() if token else None
+
+
+def _ssl_of(ca: str | None, cert: str | None, key: str | None) -> SSLContext | None:
+    if not (ca or cert or key):
+        return None
+    if key and not cert:
+        raise click.UsageError("--discovery-key needs --discovery-cert")
+    import ssl  # noqa: PLC0415  # rarely needed
+
+    try:
+        context = ssl.create_default_context(cafile=ca)
+    except OSError as error:
+        raise click.UsageError(f"--discovery-ca {ca!r}: no PEM certificates found") from error
+    if cert:
+        try:
+            context.load_cert_chain(cert, key, password="")  # OpenSSL would ask at the terminal
+        except OSError as error:
+            raise click.UsageError(
+                f"--discovery-cert {cert!r}, --discovery-key {key or cert!r}: not a PEM "
+                "certificate and its unencrypted key"
+            ) from error
+    return context

@@ -36,6 +36,9 @@ class Discovery(Protocol):
     """Finds nodes, and announces the local node to others.
 
     Several watchers and nodes may use one discovery concurrently.
+
+    A discovery may also have the synchronous method `why_not_announced(node) -> str | None`. It
+    returns None unless the node's last registration or renewal failed, and else the reason.
     """
 
     def watch(self) -> AsyncIterator[Change]:

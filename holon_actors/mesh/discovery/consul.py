@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncGenerator, AsyncIterator
 from ssl import SSLContext
 from typing import Any
@@ -24,6 +25,8 @@ WAIT_S = 60  # for a change; Consul adds up to a sixteenth
 ANSWER_S = 10.0
 # If the nodes change without pause, Consul is asked every few seconds, and not all the time.
 QUESTIONS = RateLimit(1, interval=5.0, burst=2)
+
+_logger = logging.getLogger("holon_actors")
 
 
 class ConsulDiscovery:
@@ -55,8 +58,11 @@ class ConsulDiscovery:
             raise ConfigError('ConsulDiscovery(service=""): must not be empty')
         if not 0 < ttl < float("inf"):
             raise ConfigError(f"ConsulDiscovery(ttl={ttl}): must be more than 0 seconds")
+        if token and not (token.isascii() and token.isprintable()):
+            raise ConfigError("ConsulDiscovery(token): must be one line of ASCII characters")
         self._client = http_client.HttpClient(url, "ConsulDiscovery", ssl)
         self._errors = http_client.HTTP_ERRORS
+        self._check_status = http_client.check_status
         self._headers = self._client.basic_auth | ({"X-Consul-Token": token} if token else {})
         self._service = service
         self._ttl_s = ttl
@@ -72,7 +78,7 @@ class ConsulDiscovery:
         path = f"/v1/health/service/{quote(self._service, safe='')}"
         clock = asyncio.get_running_loop().time
         questions = TokenBucket(QUESTIONS, clock())
-        index = 0
+        index, was_filtered = 0, False
         async with self._client.session(self._headers) as session:
             while True:
                 await asyncio.sleep(questions.wait_s(clock()))
@@ -82,6 +88,10 @@ class ConsulDiscovery:
                     query |= {"index": str(index), "wait": f"{WAIT_S}s"}
                 silence_s = ANSWER_S + (WAIT_S * 17 / 16 if index else 0)
                 entries, headers = await session.json("GET", path, silence_s, params=query)
+                is_filtered = headers.get("X-Consul-Results-Filtered-By-ACLs") == "true"
+                if is_filtered and not was_filtered:
+                    _logger.warning("Consul hides nodes: the token needs service:read, node:read")
+                was_filtered = is_filtered
                 yield _nodes(entries)
                 index = next_index(index, int(headers["X-Consul-Index"]))
 
@@ -117,13 +127,20 @@ class ConsulDiscovery:
         await announcement.start()
 
     async def _register(self, entry: dict[str, Any]) -> AsyncGenerator[None, None]:
-        await self._put("service/register", json=entry)
+        if not await self._put("service/register", json=entry):
+            raise SourceFailed("HTTP status 404")
         check = quote(f"service:{entry['ID']}", safe="")
         while True:
             yield
             await asyncio.sleep(self._ttl_s / KEPT_PER_TTL)
             if not await self._put(f"check/pass/{check}"):
-                return  # the agent has lost the entry: register anew
+                _logger.warning("this node's entry is gone from Consul: registering again")
+                return
+
+    def why_not_announced(self, node: NodeAddress) -> str | None:
+        """See `Discovery`."""
+        announcement = self._announcements.get(node.url)
+        return None if announcement is None else announcement.problem
 
     async def _put(self, path: str, **options: Any) -> bool:
         """Make a request to the agent. Returns False if it does not know what the path names."""
@@ -131,8 +148,8 @@ class ConsulDiscovery:
             self._client.session(self._headers) as session,
             session.request("PUT", f"/v1/agent/{path}", **options) as response,
         ):
-            if response.status not in (200, 404):
-                raise SourceFailed(f"HTTP status {response.status}")
+            if response.status != 404:
+                self._check_status(response)
             return bool(response.status == 200)
 
     async def withdraw(self, node: NodeAddress) -> None:

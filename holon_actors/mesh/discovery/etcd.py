@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 from base64 import b64decode, b64encode
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any
 
@@ -19,7 +20,7 @@ from holon_actors.mesh.discovery.following import Announcement, NodeSets, Source
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of
 
 if TYPE_CHECKING:
-    from holon_actors.mesh.discovery.http_client import HttpSession
+    from holon_actors.mesh.discovery.etcd_client import EtcdSession
 
 __all__ = ["EtcdDiscovery"]
 
@@ -29,11 +30,14 @@ KEPT_PER_TTL = 3
 # dead.
 SILENCE_S = 60.0
 
+_logger = logging.getLogger("holon_actors")
+
 
 class EtcdDiscovery:
     """Finds the nodes in etcd: `EtcdDiscovery("http://127.0.0.1:2379")`.
 
-    - `url`: an etcd endpoint, optionally with `user:password@` before the host.
+    - `url`: the URL of a member, optionally with `user:password@` before the host. Name several
+      members, in a list or with commas between them, so that one of them may fail.
     - `prefix`: separates the nodes of different systems. Each node is a key under it.
     - `ttl`: after how many seconds etcd removes a dead node.
     - `ssl`: for HTTPS, if etcd has a private certificate or requires a client certificate.
@@ -43,23 +47,22 @@ class EtcdDiscovery:
 
     def __init__(
         self,
-        url: str,
+        url: str | Sequence[str],
         *,
         prefix: str = "/holon/mesh/",
         ttl: int = TTL_S,
         ssl: SSLContext | None = None,
     ) -> None:
         try:
-            from holon_actors.mesh.discovery import http_client  # noqa: PLC0415  # an extra
+            from holon_actors.mesh.discovery import etcd_client, http_client  # noqa: PLC0415  # an extra
         except ImportError as error:
             raise MissingExtra("http", "EtcdDiscovery") from error
         if not prefix:
             raise ConfigError('EtcdDiscovery(prefix=""): must not be empty')
         if ttl < 1:
             raise ConfigError(f"EtcdDiscovery(ttl={ttl}): must be at least 1 second")
-        self._client = http_client.HttpClient(url, "EtcdDiscovery", ssl)
+        self._client = etcd_client.EtcdClient(url, ssl, ttl)
         self._errors = http_client.HTTP_ERRORS
-        self._check_status = http_client.check_status
         self._prefix = prefix.encode()
         self._ttl_s = ttl
         self._announcements: dict[str, Announcement] = {}  # by address
@@ -74,8 +77,8 @@ class EtcdDiscovery:
         # The first key behind all that begin with the prefix; no byte of UTF-8 is 255.
         end = self._prefix[:-1] + bytes([self._prefix[-1] + 1])
         keys = {"key": _text(self._prefix), "range_end": _text(end)}
-        async with self._session() as session:
-            listed = await _call(session, "kv/range", keys)
+        async with self._client.session() as session:
+            listed = await session.call("kv/range", keys)
             nodes = {entry["key"]: _node(entry) for entry in listed.get("kvs", ())}
             yield [node for node in nodes.values() if node]
             start = int(listed["header"]["revision"]) + 1
@@ -89,29 +92,19 @@ class EtcdDiscovery:
                     yield [node for node in nodes.values() if node]
 
     async def _events(
-        self, session: HttpSession, request: dict[str, Any]
+        self, session: EtcdSession, request: dict[str, Any]
     ) -> AsyncGenerator[dict[str, Any], None]:
         """Yield events until all has to be read again: after silence, and if etcd has discarded
         what came before.
         """
-        body = {"create_request": request}
-        async with session.request("POST", "/v3/watch", SILENCE_S, json=body) as response:
-            self._check_status(response)
-            rest = b""
-            try:
-                async for part in response.content.iter_any():
-                    *lines, rest = (rest + part).split(b"\n")
-                    for line in lines:
-                        result = _result(json.loads(line))
-                        if int(result.get("compact_revision", 0)):
-                            return
-                        if result.get("canceled"):
-                            raise SourceFailed("the watch was rejected")
-                        for event in result.get("events", ()):
-                            yield event
-            except TimeoutError:
-                return
-        raise SourceFailed("the watch was closed")
+        async with aclosing(session.watch(request, SILENCE_S)) as results:
+            async for result in results:
+                if int(result.get("compact_revision", 0)):
+                    return
+                if result.get("canceled"):
+                    raise SourceFailed("the watch was rejected")
+                for event in result.get("events", ()):
+                    yield event
 
     # --- announcing ---
 
@@ -128,8 +121,8 @@ class EtcdDiscovery:
 
         async def revoke() -> None:
             if leases:
-                async with self._session() as session:
-                    await _call(session, "lease/revoke", {"ID": leases[-1]})
+                async with self._client.session() as session:
+                    await session.call("lease/revoke", {"ID": leases[-1]})
 
         announcement = Announcement(register, revoke, self._errors, "etcd")
         self._announcements[node.url] = announcement
@@ -138,47 +131,32 @@ class EtcdDiscovery:
     async def _register(
         self, entry: dict[str, str], leases: list[str]
     ) -> AsyncGenerator[None, None]:
-        async with self._session() as session:
-            granted = await _call(session, "lease/grant", {"TTL": self._ttl_s})
+        async with self._client.session() as session:
+            granted = await session.call("lease/grant", {"TTL": self._ttl_s})
             leases[:] = [granted["ID"]]
-            await _call(session, "kv/put", {**entry, "lease": granted["ID"]})
+            leased = {**entry, "lease": granted["ID"]}
+            await session.call("kv/put", leased)
             while True:
                 yield
                 await asyncio.sleep(self._ttl_s / KEPT_PER_TTL)
-                kept = await _call(session, "lease/keepalive", {"ID": granted["ID"]})
+                kept = await session.call("lease/keepalive", {"ID": granted["ID"]})
                 if not kept.get("TTL"):
                     return  # it has ended: register anew
+                found = await session.call("kv/range", {"key": entry["key"], "count_only": True})
+                if not int(found.get("count", 0)):
+                    _logger.warning("this node's key was deleted from etcd: writing it again")
+                    await session.call("kv/put", leased)
+
+    def why_not_announced(self, node: NodeAddress) -> str | None:
+        """See `Discovery`."""
+        announcement = self._announcements.get(node.url)
+        return None if announcement is None else announcement.problem
 
     async def withdraw(self, node: NodeAddress) -> None:
         """See `Discovery`."""
         announcement = self._announcements.pop(node.url, None)
         if announcement is not None:
             await announcement.end()
-
-    @asynccontextmanager
-    async def _session(self) -> AsyncGenerator[HttpSession, None]:
-        client = self._client
-        async with client.session() as session:
-            if client.user:
-                who = {"name": client.user, "password": client.password}
-                answer = await _call(session, "auth/authenticate", who)
-                session.headers = {"Authorization": answer["token"]}
-            yield session
-
-
-async def _call(session: HttpSession, method: str, request: dict[str, Any]) -> dict[str, Any]:
-    answer, _ = await session.json("POST", f"/v3/{method}", json=request)
-    return _result(answer)
-
-
-def _result(answer: Any) -> dict[str, Any]:
-    """Return the result in an answer. Answers of streams have it in a frame."""
-    if not isinstance(answer, dict) or "error" in answer:
-        raise SourceFailed("the request was rejected")
-    result = answer.get("result", answer)
-    if not isinstance(result, dict):
-        raise SourceFailed("the response is malformed")
-    return result
 
 
 def _text(data: bytes) -> str:

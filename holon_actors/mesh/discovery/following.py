@@ -65,6 +65,7 @@ class Announcement:
         self._errors = errors
         self._source = source
         self._task: asyncio.Task[None] | None = None
+        self.problem: str | None = f"not registered in {source} yet"  # None while it is registered
 
     async def start(self) -> None:
         """Register the node. If that takes long, it goes on beside the caller."""
@@ -78,8 +79,12 @@ class Announcement:
             self._task.result()  # an error that is none of `errors`
 
     async def _keep(self, registered: asyncio.Future[None]) -> None:
-        async with aclosing(_persist(self._register, self._errors, self._source)) as renewals:
+        def note(reason: str) -> None:
+            self.problem = f"not registered in {self._source}: {reason}"
+
+        async with aclosing(_persist(self._register, self._errors, self._source, note)) as renewals:
             async for _ in renewals:
+                self.problem = None
                 if not registered.done():
                     registered.set_result(None)
 
@@ -98,7 +103,10 @@ class Announcement:
 
 
 async def _persist(
-    read: Callable[[], AsyncGenerator[T, None]], errors: tuple[type[Exception], ...], source: str
+    read: Callable[[], AsyncGenerator[T, None]],
+    errors: tuple[type[Exception], ...],
+    source: str,
+    on_failure: Callable[[str], None] | None = None,
 ) -> AsyncGenerator[T, None]:
     """Yield what `read()` yields, without end.
 
@@ -118,6 +126,8 @@ async def _persist(
                     failing = False
                     yield item
         except errors as error:
+            if on_failure is not None:
+                on_failure(_reason(error))
             if not failing:
                 _logger.warning("%s failed, retrying: %s", source, _reason(error))
             failing = True

@@ -12,7 +12,7 @@ import aiohttp
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.following import SourceFailed
 
-__all__ = ["HTTP_ERRORS", "HttpClient", "HttpSession", "check_status"]
+__all__ = ["ANSWER_S", "HTTP_ERRORS", "HttpClient", "HttpSession", "check_status"]
 
 CONNECT_S = 3.0
 ANSWER_S = 5.0
@@ -34,10 +34,14 @@ class HttpClient:
         try:
             parts = urlsplit(url)
             valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+            valid = valid and "," not in parts.netloc.rpartition("@")[2] + parts.path
         except ValueError:
             valid = False
         if not valid:  # the URL may contain a password
             raise ConfigError(f"{discovery}(url): expected a URL such as http://127.0.0.1:2379")
+        if ssl is not None and parts.scheme != "https":
+            raise ConfigError(f"{discovery}: certificates need a URL that starts with https://")
+        self.scheme = parts.scheme
         self.user, self.password = unquote(parts.username or ""), unquote(parts.password or "")
         self._base = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path.rstrip('/')}"
         # Always a context: what a connection without one checks depends on the version of aiohttp.
@@ -73,10 +77,11 @@ class HttpSession:
         await self._session.close()
 
     def request(self, method: str, path: str, silence_s: float = ANSWER_S, **options: Any) -> Any:
-        """Return a response for an `async with` block. `silence_s` is how long the server may send
+        """Return a response to await or to enter. `silence_s` is how long the server may send
         nothing. Other servers are not asked, as the headers may contain a secret.
         """
-        timeout = aiohttp.ClientTimeout(total=None, connect=CONNECT_S, sock_read=silence_s)
+        connect_s = min(CONNECT_S, silence_s)
+        timeout = aiohttp.ClientTimeout(total=None, connect=connect_s, sock_read=silence_s)
         return self._session.request(
             method,
             self._base + path,
@@ -98,5 +103,9 @@ class HttpSession:
 
 def check_status(response: Any) -> None:
     """Raise `SourceFailed` for an answer other than 200."""
+    if response.status in (401, 403):
+        raise SourceFailed(
+            f"HTTP status {response.status}: check the login or token, and its permissions"
+        )
     if response.status != 200:
         raise SourceFailed(f"HTTP status {response.status}")

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from holon_actors import ConfigError, RateLimit
+from holon_actors.cli.options.mesh import discovery_of
 from holon_actors.mesh import Change, ConsulDiscovery, NodeAddress
 from holon_actors.mesh.discovery import consul
 from tests.mesh.discovery.conformance import Announcing, Remote, RemoteSource, Watcher, nodes
@@ -138,6 +139,31 @@ async def test_a_node_that_the_agent_has_lost_registers_anew(catalogue: Catalogu
     await until(lambda: catalogue.server.entries)
     await discovery.withdraw(nodes(7001)[0])
     assert not catalogue.server.entries
+
+
+@pytest.mark.parametrize(
+    "source", ["option", "HOLON_DISCOVERY_TOKEN", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"]
+)
+async def test_a_command_takes_the_token_from_a_file_or_the_environment(
+    server: ConsulServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    (file := tmp_path / "token").write_text("secret\n")
+    if source != "option":
+        monkeypatch.setenv(source, str(file) if source.endswith("FILE") else "secret")
+    token_file = str(file) if source == "option" else None
+    watcher = Watcher(discovery_of(f"consul:{server.url}", token_file=token_file))
+    assert await watcher.next() == Change()
+    await watcher.close()
+    assert server.headers[0]["X-Consul-Token"] == "secret"
+
+
+async def test_a_url_that_is_not_the_agents_does_not_count_as_a_registration(
+    server: ConsulServer,
+) -> None:
+    discovery, (node,) = ConsulDiscovery(f"{server.url}/ui"), nodes(7001)
+    await discovery.announce(node, "calculator", "calculator-0")
+    await until(lambda: "404" in str(discovery.why_not_announced(node)))
+    await discovery.withdraw(node)
 
 
 async def test_token_and_password_are_sent_and_not_logged(

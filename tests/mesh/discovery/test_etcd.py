@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import ssl
 from collections.abc import Iterable, Iterator
 from itertools import count
 from pathlib import Path
@@ -13,10 +14,12 @@ from typing import Any
 import pytest
 
 from holon_actors import ConfigError
+from holon_actors.cli.options.mesh import discovery_of
 from holon_actors.mesh import Change, EtcdDiscovery, NodeAddress
 from holon_actors.mesh.discovery.node_facts import facts_of
+from tests.integrations.grpc.certificates import make_certificates
 from tests.mesh.discovery.conformance import Announcing, Remote, RemoteSource, Watcher, nodes
-from tests.mesh.discovery.etcd_server import EtcdServer, encoded
+from tests.mesh.discovery.etcd_server import EtcdServer, encoded, start_cluster
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.services("etcd")
@@ -182,12 +185,82 @@ async def test_user_and_password_are_those_of_the_url(tmp_path: Path) -> None:
         server.stop()
 
 
+async def test_a_key_that_is_deleted_while_its_lease_lives_is_written_again(
+    keys: Keys, caplog: pytest.LogCaptureFixture
+) -> None:
+    discovery = keys.discovery(ttl=3)
+    await discovery.announce(nodes(7001)[0], "calculator", "calculator-0")
+    key = encoded(f"{keys.prefix}calculator/calculator-0")
+    await until(lambda: keys.server.call("kv/deleterange", key=key).get("deleted"))
+    await until(lambda: keys.server.call("kv/range", key=key).get("kvs"))
+    await discovery.withdraw(nodes(7001)[0])
+    assert not keys.server.call("kv/range", key=key).get("kvs")  # it had the lease
+    assert "deleted from etcd" in caplog.text
+
+
+@pytest.mark.parametrize("failure", ["stop", "freeze"])
+async def test_nodes_and_watchers_go_on_when_their_member_fails(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failure: str
+) -> None:
+    monkeypatch.setattr("holon_actors.mesh.discovery.etcd.SILENCE_S", 600.0)
+    monkeypatch.setattr("holon_actors.mesh.discovery.etcd.KEPT_PER_TTL", 100)
+    monkeypatch.setattr("holon_actors.mesh.discovery.etcd_client.PROBE_S", 0.2)
+    monkeypatch.setattr("holon_actors.mesh.discovery.etcd_client.ANSWER_S", 1.0)
+    with start_cluster(tmp_path) as members:
+        urls = [each.url for each in members]
+        discovery, watcher = EtcdDiscovery(urls, ttl=30), Watcher(EtcdDiscovery(",".join(urls)))
+        await discovery.announce(nodes(7001)[0], "calculator", "calculator-0")
+        await watcher.knows(nodes(7001))
+        coming = watcher.coming()
+        getattr(members[0], failure)()
+        later = EtcdDiscovery(urls, ttl=30)
+        await later.announce(nodes(7002)[0], "calculator", "calculator-1")
+        assert await coming == Change(nodes(7002))
+        # Only a node that still renews its lease writes its key again.
+        key = encoded("/holon/mesh/calculator/calculator-0")
+        assert members[1].call("kv/deleterange", key=key)["deleted"]
+        await watcher.knows(nodes(7002))
+        await watcher.knows(nodes(7001, 7002))
+        await discovery.withdraw(nodes(7001)[0])
+        await later.withdraw(nodes(7002)[0])
+        await watcher.knows([])
+        await watcher.close()
+
+
+async def test_the_certificates_of_the_command_line_reach_an_etcd_that_requires_them(
+    tmp_path: Path,
+) -> None:
+    make_certificates(tmp_path)
+    server = EtcdServer(tmp_path, certificates=tmp_path)
+    ca, cert, key = (str(tmp_path / name) for name in ("ca.pem", "client.pem", "client.key"))
+    (node,) = nodes(7001)
+    try:
+        without: Any = discovery_of(f"etcd:{server.url}", ca=ca)
+        await without.announce(node, "calculator", "calculator-0")
+        assert without.why_not_announced(node).startswith("not registered in etcd")
+        await without.withdraw(node)
+        discovery: Any = discovery_of(f"etcd:{server.url}", ca=ca, cert=cert, key=key)
+        await discovery.announce(node, "calculator", "calculator-0")
+        await until(lambda: discovery.why_not_announced(node) is None)
+        watcher = Watcher(discovery)
+        await watcher.knows([node])
+        await watcher.close()
+        await discovery.withdraw(node)
+    finally:
+        server.stop()
+
+
 @pytest.mark.parametrize(
     ("url", "options"),
     [
         ("127.0.0.1:2379", {}),
         ("http://anna:secret@", {}),
         ("http://anna:secret@127.0.0.1:port", {}),
+        ("http://127.0.0.1:2379,127.0.0.1:2380", {}),
+        ("http://127.0.0.1:2379,https://127.0.0.1:2380", {}),
+        ("http://anna:secret@127.0.0.1:2379,http://bob:secret@127.0.0.1:2380", {}),
+        ([], {}),
+        ("http://127.0.0.1:2379", {"ssl": ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)}),
         ("http://127.0.0.1:2379", {"ttl": 0}),
         ("http://127.0.0.1:2379", {"prefix": ""}),
     ],
