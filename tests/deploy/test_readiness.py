@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 
 import grpc
+import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from holon_actors import Curve, Engine
@@ -105,6 +106,13 @@ async def test_a_node_that_is_not_registered_is_not_ready_but_takes_calls() -> N
             assert await router.call("double", 2) == 4
         registry.failure = None
         assert node.ready
+
+
+@pytest.mark.services("etcd")
+async def test_a_node_names_the_discovery_that_it_cannot_reach() -> None:
+    (closed,) = free_ports(1)
+    with running("node", FLOWS, "--port=0", f"--discovery=etcd:http://127.0.0.1:{closed}") as node:
+        await wait_for_readiness(node.said["health"], "not registered in etcd")
 
 
 async def test_http_and_grpc_beside_a_node_wait_for_its_first_registration_only() -> None:
