@@ -115,7 +115,7 @@ class Shell:
 
     def close(self) -> None:
         """Kill the programs that still run, those in the background too."""
-        for folder in (self.folder / "holon" / "clusters").glob("*"):
+        for folder in (self.folder / "holon" / "clusters").glob("[!.]*"):
             LocalCluster.find(folder.name).stop(0.0)
         for process in self._beside:
             with contextlib.suppress(ProcessLookupError):

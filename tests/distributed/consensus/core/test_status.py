@@ -19,6 +19,7 @@ def test_the_status_tells_what_a_member_is() -> None:
     cluster.read("a", settle=False)
     status = cluster["a"].core.status()
     assert (status.node, status.role, status.term, status.vote) == ("a", Role.LEADER, 1, "a")
+    assert cluster["a"].core.term == status.term
     assert (status.leader, status.ready, status.transferring_to) == ("a", True, None)
     assert (status.commit, status.applied, status.last_index, status.durable) == (1, 1, 2, 2)
     assert (status.last_term, status.compacted_index, status.snapshot.index) == (1, 0, 0)
