@@ -152,6 +152,11 @@ class Intake:
         if message.source in self._sources:
             self._sources[message.source].halted_by.add(message)
 
+    def resume(self, message: Message) -> None:
+        """Undo `halt`."""
+        if message.source in self._sources:
+            self._sources[message.source].halted_by.discard(message)
+
     def remove(self, source: Hashable) -> None:
         """Forget a source. What runs of it has still to end."""
         found = self._sources.pop(source, None)

@@ -158,10 +158,15 @@ class Session:
         else:
             self._problems[subject] = reason
 
+    def resume(self, message: Message) -> None:
+        """Continue a source that was halted for a message that had ended already."""
+        self.intake.resume(message)
+        self._begin_next()
+
     @property
     def problem(self) -> str | None:
         """Why messages cannot be read or results cannot be written at the moment, or None."""
-        return next(iter(self._problems.values()), self.outbox.problem)
+        return next(reversed(self._problems.values()), self.outbox.problem)
 
     # --- reading ---
 

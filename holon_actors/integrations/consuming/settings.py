@@ -130,6 +130,8 @@ class ConsumerSettings:
         """Return what to write for a flow's result. Raises whatever is wrong with that."""
         if not self.has_output:
             return None
+        if value is None and message.content is None and message.key is not None:
+            return None  # a tombstone of Kafka is passed on as one
         is_stored = bool(message.headers.get("idempotency-key"))  # then `_to_store` has had it
         result = self.format.write(UNTYPED if is_stored else self.results, value)
         if self.message_max is not None:

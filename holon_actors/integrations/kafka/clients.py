@@ -9,6 +9,7 @@ from inspect import signature
 from typing import Any
 
 from holon_actors.errors import ConfigError
+from holon_actors.integrations.kafka.corrections import correct_aiokafka
 from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
 
 __all__ = [
@@ -46,9 +47,14 @@ def away_errors() -> tuple[type[Exception], ...]:
     )
 
 
-def checked_settings(bootstrap: str, client: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings of all clients. Raises `ConfigError` for one that none of them has."""
-    settings = {"bootstrap_servers": bootstrap, **client}
+def checked_settings(
+    bootstrap: str, client: Mapping[str, Any], group: str | None = None
+) -> dict[str, Any]:
+    """Return the settings of all clients. Raises `ConfigError` for one that none of them has, or
+    that contradicts an argument.
+    """
+    correct_aiokafka()
+    settings = _without_arguments(client, bootstrap, group) | {"bootstrap_servers": bootstrap}
     _check_addresses(settings["bootstrap_servers"])
     files = {name: settings.pop(f"ssl_{name}") for name in _TLS if f"ssl_{name}" in settings}
     has_tls = settings.get("security_protocol") in ("SSL", "SASL_SSL")
@@ -68,6 +74,24 @@ def checked_settings(bootstrap: str, client: Mapping[str, Any]) -> dict[str, Any
     for name in settings:
         if name not in known:
             raise ConfigError(f"client={{{name!r}: ...}}: aiokafka has no such setting")
+    return settings
+
+
+def _without_arguments(
+    client: Mapping[str, Any], bootstrap: str, group: str | None
+) -> dict[str, Any]:
+    """Return the settings without those that repeat what the arguments say."""
+    settings = dict(client)
+    own = {
+        "bootstrap_servers": (bootstrap, "differs from bootstrap="),
+        "group_id": (group, "differs from group="),
+        "topics": (None, "use topic="),
+        "transactional_id": (None, "each partition has its own, GROUP.TOPIC.PARTITION"),
+    }
+    for name, (value, why) in own.items():
+        given = settings.pop(name, value)
+        if given not in (value, None, str(value).split(",")):
+            raise ConfigError(f"client={{{name!r}: {given!r}}}: {why}")
     return settings
 
 
@@ -118,7 +142,7 @@ def made(kind: type[Any], settings: Mapping[str, Any], **more: Any) -> Any:
 
 
 class Clients:
-    """A consumer in a group, a producer, and one for the administration. All start, or none."""
+    """A consumer in a group, a producer, and one for the administration."""
 
     def __init__(self, group: str, settings: Mapping[str, Any]) -> None:
         self._group = group
@@ -128,31 +152,49 @@ class Clients:
         self.consumer: Any = None
 
     async def start(self) -> None:
-        """Connect the producer, and the one for the administration. Raises `ConfigError` if the
-        login or a certificate is refused.
+        """Connect the client for the administration. Raises `ConfigError` if the login or a
+        certificate is refused.
         """
-        from aiokafka import AIOKafkaProducer  # noqa: PLC0415  # an extra, which is there
-        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # as above
+        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra, which is there
 
         self.admin = made(AIOKafkaAdminClient, self._settings)
         try:
             await start_client(self.admin)
         except away_errors() as error:
             raise await explained(error, self._settings) from error
-        self.producer = made(AIOKafkaProducer, self._settings, enable_idempotence=True)
-        await start_client(self.producer)
 
-    async def join(self, topics: list[str], listener: Any) -> None:
-        """Join the group."""
+    async def started_producer(self) -> Any:
+        """Return the producer. It starts when it is needed, as that takes the right to write."""
+        from aiokafka import AIOKafkaProducer  # noqa: PLC0415  # an extra, which is there
+
+        if self.producer is None:
+            is_idempotent = self._settings.get("acks", "all") in ("all", -1)
+            defaults = {"enable_idempotence": is_idempotent, "acks": "all"}
+            self.producer = made(AIOKafkaProducer, {**defaults, **self._settings})
+            try:
+                await start_client(self.producer)
+            except BaseException:
+                await self.drop_producer()
+                raise
+        return self.producer
+
+    async def drop_producer(self) -> None:
+        """Stop the producer. After a rejected batch its sequence numbers have a gap."""
+        producer, self.producer = self.producer, None
+        if producer is not None:
+            await stop_client(producer)
+
+    async def join(self, topics: list[str], listener: Any, defaults: Mapping[str, Any]) -> None:
+        """Join the group. `defaults` are for the settings that the user has not given."""
         from aiokafka import AIOKafkaConsumer  # noqa: PLC0415  # an extra, which is there
 
+        given = {name: value for name, value in self._settings.items() if value is not None}
         self.consumer = made(
             AIOKafkaConsumer,
-            self._settings,
+            {**defaults, **given},
             group_id=self._group,
             enable_auto_commit=False,
-            auto_offset_reset="earliest",
-            isolation_level="read_committed",
+            auto_offset_reset="none",  # the source applies the user's, and reports what is lost
         )
         self.consumer.subscribe(topics, listener=listener)
         await start_client(self.consumer)
@@ -172,13 +214,10 @@ class Clients:
             raise errors.GroupCoordinatorNotAvailableError(f"no offsets of {self._group!r}")
         return found
 
-    async def is_answered(self, topic: str) -> bool:
-        """Ask about a topic, only to learn whether a broker answers."""
-        try:
-            await self.admin.describe_topics([topic])
-        except Exception:  # noqa: BLE001  # aiokafka raises errors of many kinds
-            return False
-        return True
+    async def has_topic(self, topic: str) -> bool:
+        """Return whether a topic is there, and the user may see it."""
+        (described,) = await self.admin.describe_topics([topic])
+        return bool(described["partitions"])
 
     async def probe(self, topic: str) -> None:
         """Ask with a new client. Raises unless the group has a coordinator, and each partition of
@@ -189,7 +228,10 @@ class Clients:
 
         admin = made(AIOKafkaAdminClient, self._settings)
         try:
-            await start_client(admin)
+            try:
+                await start_client(admin)
+            except away_errors() as error:
+                raise await explained(error, self._settings) from error
             (described,) = await admin.describe_topics([topic])
             if any(each["leader"] < 0 for each in described["partitions"]):
                 raise LeaderNotAvailableError(f"a partition of {topic!r} has no leader")

@@ -9,9 +9,15 @@ from typing import Any, Self
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.integrations.consuming.letters import DeadLetter, NotTheOldest
 from holon_actors.integrations.kafka.clients import Clients, checked_settings, made
-from holon_actors.integrations.kafka.letters import LETTER_HEADERS, retry_topic, texts_of
+from holon_actors.integrations.kafka.letters import (
+    LETTER_HEADERS,
+    original_key,
+    retry_topic,
+    texts_of,
+)
 from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
-from holon_actors.integrations.kafka.topics import Topics
+from holon_actors.integrations.kafka.refusals import permissions_named
+from holon_actors.integrations.kafka.topics import Topics, no_topic
 
 __all__ = ["KafkaDeadLetters"]
 
@@ -35,7 +41,7 @@ class KafkaDeadLetters:
             import aiokafka  # noqa: F401, PLC0415  # an extra
         except ImportError:
             raise MissingExtra("kafka", "KafkaDeadLetters") from None
-        self._settings = checked_settings(bootstrap, client or {})
+        self._settings = checked_settings(bootstrap, client or {}, group)
         self._topic = topic
         self._group = group
         self._letters = dlq
@@ -46,7 +52,7 @@ class KafkaDeadLetters:
         try:
             await self._clients.start()
             if self._letters not in await self._clients.admin.list_topics():
-                raise ConfigError(f"Kafka has no topic {self._letters!r}")
+                raise ConfigError(f"Kafka has {no_topic(self._letters)}")
         except BaseException:
             await self._clients.stop()
             raise
@@ -95,13 +101,14 @@ class KafkaDeadLetters:
             auto_offset_reset="earliest",
         )
         try:
-            await start_client(consumer)
-            consumer.assign(partitions)
-            ends = await consumer.end_offsets(partitions)
-            while any([await consumer.position(each) < ends[each] for each in partitions]):
-                for records in (await consumer.getmany(timeout_ms=POLL_MS)).values():
-                    for record in records:
-                        yield record
+            with permissions_named("Read", ConfigError):
+                await start_client(consumer)
+                consumer.assign(partitions)
+                ends = await consumer.end_offsets(partitions)
+                while any([await consumer.position(each) < ends[each] for each in partitions]):
+                    for records in (await consumer.getmany(timeout_ms=POLL_MS)).values():
+                        for record in records:
+                            yield record
         finally:
             await stop_client(consumer)
 
@@ -117,9 +124,11 @@ class KafkaDeadLetters:
                 continue
             kept = [each for each in record.headers if each[0] not in LETTER_HEADERS]
             headers = [*kept, (_MARK, self._mark(record))]
-            await self._clients.producer.send_and_wait(
-                self._retries, record.value, key=record.key, headers=headers
-            )
+            with permissions_named("Write", ConfigError, self._retries):
+                producer = await self._clients.started_producer()
+                await producer.send_and_wait(
+                    self._retries, record.value, key=original_key(record), headers=headers
+                )
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
         """Delete dead letters. Raises `NotTheOldest`, and deletes nothing, if older dead letters in
@@ -146,7 +155,8 @@ class KafkaDeadLetters:
             for partition, offset in last.items()
         }
         if cuts:
-            await self._clients.admin.delete_records(cuts)
+            with permissions_named("Delete", ConfigError, self._letters):
+                await self._clients.admin.delete_records(cuts)
 
 
 def _letter(record: Any, *, is_replayed: bool) -> DeadLetter:
@@ -160,7 +170,7 @@ def _letter(record: Any, *, is_replayed: bool) -> DeadLetter:
         error=texts.get("holon-error", ""),
         attempts=int(texts.get("holon-attempts", "0")),
         content=record.value or b"",
-        key=record.key,
+        key=original_key(record),
         headers={name: text for name, text in texts.items() if name not in LETTER_HEADERS},
         replayed=is_replayed,
         stack=texts.get("holon-stack", ""),

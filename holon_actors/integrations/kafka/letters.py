@@ -9,19 +9,22 @@ from holon_actors.integrations.consuming.message import Settled
 from holon_actors.util.headers import joined
 
 __all__ = [
+    "KEYLESS",
     "LETTER_HEADERS",
     "least_letter_size",
     "letter_headers",
     "letter_value",
+    "original_key",
     "retry_topic",
     "texts_of",
 ]
 
+KEYLESS = "holon-keyless"  # the record had no key, and its dead letter needed one
 # What letters have in addition to the headers of their record.
 LETTER_HEADERS = frozenset(
     f"holon-{name}"
     for name in ("error", "stack", "attempts", "topic", "partition", "offset", "group", "letter")
-)
+) | {KEYLESS}
 Headers = Sequence[tuple[str, bytes]]
 
 # Bytes. The overheads are upper bounds of Kafka's format, for a record alone in its batch.
@@ -39,6 +42,11 @@ def letter_value(record: Any) -> bytes | None:
     """Return the value of a dead letter. aiokafka writes no record without both key and value."""
     value: bytes | None = record.value
     return b"" if value is None and record.key is None else value
+
+
+def original_key(letter: Any) -> bytes | None:
+    """Return the key of the record that a dead letter was made of."""
+    return None if KEYLESS in dict(letter.headers) else letter.key
 
 
 def letter_headers(record: Any, group: str, settled: Settled, size_max: int) -> Headers:

@@ -6,7 +6,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.kafka.letters import texts_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
@@ -28,11 +28,49 @@ class Partition:
     buffer: deque[Any] = field(default_factory=deque)  # records that nobody has seen
     due: list[Message] = field(default_factory=list)
     is_leaving: bool = False
+    saved: tuple[int, str] = (-1, "")  # the offset and metadata that the broker has
+    gap_ends_at: int | None = None  # the records between the buffer and this offset are deleted
+    # By offset: what a topic has rejected and waits for a retry, and all that is not written yet.
+    held: dict[int, Settled] = field(default_factory=dict)
+    halted_by: dict[int, Message] = field(default_factory=dict)
+    # Only with transactions:
+    uncommitted: dict[int, Settled] = field(default_factory=dict)
+    in_doubt: tuple[int, str] | None = None  # a commit that nobody has seen succeed
+    retry_at: float = 0.0
+    is_taken: bool = False  # another member has committed
 
     def add(self, records: list[Any]) -> None:
         """Take in records that were read."""
+        if finished := self.progress.finished:
+            records = [each for each in records if each.offset not in finished]
         if not self.is_leaving:
             self.buffer.extend(records)
+
+    def to_commit(self, *, attempts: bool) -> tuple[int, str] | None:
+        """See `PartitionProgress`."""
+        if self.gap_ends_at is not None and not self.buffer and not self.is_leaving:
+            self.progress.skip_to(self.gap_ends_at)
+            self.gap_ends_at = None
+        return self.progress.to_commit(attempts=attempts, is_last=self.is_leaving)
+
+    def committed(self, offset: int, metadata: str) -> None:
+        """Take in what was committed."""
+        self.saved, self.in_doubt = (offset, metadata), None
+        self.progress.committed(offset, metadata)
+
+    def reopen(self, offset: int) -> None:
+        """Take in that a record is not done after all, as its result was rejected."""
+        self.progress.reopen(offset, {at: each.message for at, each in self.uncommitted.items()})
+
+    def waits_for_key(self, record: Any) -> bool:
+        """Return whether the result of an earlier record with the same key is not written yet."""
+        earlier = (each.key for offset, each in self.halted_by.items() if offset < record.offset)
+        return record.key is not None and record.key in earlier
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether results cannot be written at the moment, so that no more should be read."""
+        return bool(self.halted_by) or self.in_doubt is not None
 
     @property
     def is_waiting(self) -> bool:

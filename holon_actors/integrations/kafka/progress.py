@@ -5,15 +5,17 @@ repeats records, and loses none. Offsets have gaps, as a topic also has marks of
 
 A committed offset comes with the attempts of the records behind it, as a process that a record has
 ended can tell nobody. The next owner of the partition begins carefully: it commits the attempts of
-the first records before they run.
+the first records before they run. An owner that leaves in order also commits which records behind
+the offset are done.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 
 from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.kafka.finished import Finished
 
 __all__ = ["PartitionProgress"]
 
@@ -36,7 +38,8 @@ class PartitionProgress:
         self._open: OrderedDict[int, Message] = OrderedDict()
         self._done: set[int] = set()
         # Attempts that an earlier owner had begun, and of which nobody knows the end.
-        self._earlier = dict(_read(self._told))
+        self.finished = Finished.read(self._told)  # by an earlier owner
+        self._earlier = {each: n for each, n in _read(self._told) if each not in self.finished}
         self.is_careful = True  # until an offset was committed from here
         self._stays_careful = stays_careful  # for flows that may run only once
 
@@ -69,20 +72,46 @@ class PartitionProgress:
             del self._open[first]
             self._done.discard(first)
 
+    def reopen(self, offset: int, uncommitted: Mapping[int, Message]) -> None:
+        """Undo `finish`. `uncommitted` has the record, and all others that are done behind it."""
+        behind = {each: message for each, message in uncommitted.items() if each >= offset}
+        self._done |= behind.keys() - self._open.keys()
+        self._done.discard(offset)
+        self._open = OrderedDict(sorted((behind | self._open).items()))
+
+    def skip_to(self, offset: int) -> None:
+        """Take in that no more records come before an offset."""
+        self._next = max(offset, self._next or 0)
+        self._earlier = {each: n for each, n in self._earlier.items() if each >= offset}
+
+    def assume(self, offset: int, metadata: str) -> None:
+        """Take in that the broker has another offset than the one that this has started from."""
+        self._committed, self._told = offset, metadata
+
     def __len__(self) -> int:
         return len(self._open)
 
-    def to_commit(self, *, attempts: bool = False) -> tuple[int, str] | None:
+    def to_commit(self, *, attempts: bool = False, is_last: bool = False) -> tuple[int, str] | None:
         """Return the offset to commit, with the attempts behind it, or None if it is known. With
-        `attempts`, also if only those are new.
+        `attempts`, also if only those are new. With `is_last`, the next owner learns what is done.
         """
         reached = next(iter(self._open), self._next)
         if reached is None:
             return None
-        metadata = self._metadata()
+        reached = self.finished.next_open(reached)
+        ranges = [*self.finished.behind(reached), *(self._done_ranges() if is_last else ())]
+        metadata = self._metadata() + Finished(ranges).text()
         if reached == self._committed and not (attempts and metadata != self._told):
             return None
         return reached, metadata
+
+    def _done_ranges(self) -> Iterator[tuple[int, int]]:
+        """Yield a range for each record that is done, with the gap before it."""
+        first = 0
+        for offset in self._open:
+            if offset in self._done:
+                yield first, offset + 1
+            first = offset + 1
 
     def _metadata(self) -> str:
         begun = {

@@ -13,6 +13,7 @@ from holon_actors.integrations.consuming.settings import (
     warn_of_own_letters,
 )
 from holon_actors.integrations.kafka.clients import checked_settings, record_max
+from holon_actors.integrations.kafka.member_settings import check_member_settings
 from holon_actors.integrations.kafka.source import KafkaSource
 from holon_actors.integrations.kafka.topics import Topics
 from holon_actors.runtime import Engine, PriorityLevel
@@ -35,7 +36,7 @@ class KafkaRunner(Consumer):
       are then committed together.
     - `format`: the format of values and results: "json", "msgpack" or "bytes".
     - `concurrency`: the number of records that are processed concurrently.
-    - `timeout`: the flow's time limit, in seconds.
+    - `timeout`: the flow's time limit, in seconds. A rebalance or a stop waits that long for it.
     - `client`: aiokafka settings, such as those for a login.
     - `engine`: runs the flow. By default the runner creates one. `priority` applies to a shared
       engine.
@@ -85,8 +86,9 @@ class KafkaRunner(Consumer):
         )
         super().__init__(settings, engine, idempotency_store)
         self._topics = Topics(topic, group, output, dlq)
-        self._client = checked_settings(bootstrap, client or {})
+        self._client = checked_settings(bootstrap, client or {}, group)
         self._is_exact = guarantee == "exactly-once"
+        check_member_settings(self._client, is_exact=self._is_exact, grace_s=settings.grace_s)
 
     def _make_source(self) -> KafkaSource:
         return KafkaSource(
@@ -94,5 +96,6 @@ class KafkaRunner(Consumer):
             self._client,
             is_exact=self._is_exact,
             slots=self._settings.concurrency,
+            grace_s=self._settings.grace_s,
             runs_once=self._settings.runs_once,
         )

@@ -5,18 +5,25 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from typing import Any
 
+from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.kafka.clients import Clients, away_errors, listener_of, record_max
-from holon_actors.integrations.kafka.letters import least_letter_size, letter_headers, letter_value
+from holon_actors.integrations.kafka.exactly_once import ExactWriter
+from holon_actors.integrations.kafka.letters import least_letter_size
+from holon_actors.integrations.kafka.member_settings import consumer_defaults, revoke_s
 from holon_actors.integrations.kafka.partition import Partition
+from holon_actors.integrations.kafka.positions import first_offset, policy_of, reset_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
-from holon_actors.integrations.kafka.topics import Topics
-from holon_actors.integrations.kafka.transactions import PartitionTransactions, Sent
+from holon_actors.integrations.kafka.refusals import missing_permission, permissions_named
+from holon_actors.integrations.kafka.results import Results, Writer
+from holon_actors.integrations.kafka.topics import Topics, no_topic
+from holon_actors.integrations.kafka.transactions import PartitionTransactions
 
 __all__ = ["KafkaSource"]
 
@@ -25,8 +32,8 @@ FULL_POLL_S = 0.5  # between polls while some partitions are full, which are pau
 COMMIT_S = 1.0
 LAST_COMMIT_S = 5.0  # for a commit that is under way at the end
 LAG_S = 5.0
-SEND_S = 30.0  # an idempotent producer never gives up by itself
-REVOKE_S = 10.0  # for records under way, before their partition goes to another member
+ASK_S = 10.0  # for the response to a question about topics or offsets
+REFUSAL_S = 3.0  # a refused fetch is repeated sooner, so after this time the refusal is over
 READ_MAX = 500
 AHEAD = 1_000  # records of a partition that wait to begin
 OPEN_MAX = 10_000  # from the first that is not done
@@ -37,6 +44,11 @@ _logger = logging.getLogger("holon_actors")
 class KafkaSource:
     """Reads a topic, and the letters that were given back to the group."""
 
+    # From `open` on:
+    _session: Session
+    _results: Results
+    _writer: Writer | ExactWriter
+
     def __init__(
         self,
         topics: Topics,
@@ -44,6 +56,7 @@ class KafkaSource:
         *,
         is_exact: bool,
         slots: int,
+        grace_s: float,
         runs_once: bool = False,
     ) -> None:
         self.name = f"topic {topics.source}"
@@ -57,12 +70,18 @@ class KafkaSource:
         self._runs_once = runs_once
         self._clients = Clients(topics.group, settings)
         self._partitions: dict[Any, Partition] = {}
-        self._unopened: dict[Any, bool] = {}  # assigned partitions; True: this member had them
+        self._unopened: set[Any] = set()  # assigned partitions
+        # For partitions whose last commit has failed: what the broker had, and what it should have.
+        self._unsaved: dict[Any, tuple[tuple[int, str], tuple[int, str]]] = {}
         self._opening = asyncio.Lock()
-        self._session: Session | None = None
+        self._revoke_s = revoke_s(settings, grace_s)
+        self._defaults = consumer_defaults(settings, grace_s)
+        self._read_max = settings.get("max_poll_records") or READ_MAX
+        self._refused_until = 0.0
         self._committing = asyncio.Lock()
-        self._commits: set[asyncio.Future[bool]] = set()  # kept, as nobody may wait for them
+        self._commits: set[asyncio.Future[set[Any]]] = set()  # kept, as nobody may wait for them
         self._is_closed = True
+        self._is_revoking = False  # from the start of a rebalance until its end
         self._commit_at = 0.0
         self._lag_at = 0.0
         self._poll_at = 0.0
@@ -70,22 +89,35 @@ class KafkaSource:
     # --- life ---
 
     async def open(self, session: Session) -> None:
-        """Join the group. Raises `ConfigError` if a topic is missing, as a consumer would wait for
-        it without end.
+        """Join the group. Raises `ConfigError` if a topic or a permission is missing, as a consumer
+        would wait for it without end.
         """
         self._session = session
         await self.close()  # what an attempt that has failed has left
-        await self._clients.start()
-        await self._topics.prepare(self._clients.admin, self._settings["bootstrap_servers"])
+        clients, topics = self._clients, self._topics
+        results = self._results = Results(topics, record_max(self._settings), session)
+        self._writer = Writer(clients, results)
+        await clients.start()
+        await topics.prepare(clients.admin, self._settings["bootstrap_servers"])
         self._note_answer()
+        if self._is_exact:
+            self._writer = ExactWriter(clients, results, session, self._explain)
+        elif topics.written:
+            with permissions_named("Write", ConfigError, *topics.written):
+                await clients.started_producer()
         self._is_closed = False
-        listener = listener_of(self.revoked, self.assigned)
-        await self._clients.join([self._topics.source, self._topics.retry], listener)
+        self._expect_rebalance()
+        session.note_problem("read", "joining the group")
+        with permissions_named("Read", ConfigError):
+            listener = listener_of(self.revoked, self.assigned)
+            await clients.join([topics.source, topics.retry], listener, self._defaults)
+            with suppress(BrokerRefused, *self.away):  # the reader tries again
+                await self._open_partitions()
 
     async def flush(self) -> None:
         """Commit what is done, and which attempts were not let end."""
         self._leave(self._partitions)
-        await self._commit(attempts=True)
+        await self._commit_last(set(self._partitions))
 
     async def close(self) -> None:
         """Leave the group."""
@@ -100,46 +132,69 @@ class KafkaSource:
 
     async def probe(self) -> None:
         """See `Source`."""
-        await self._clients.probe(self._topics.source)
+        try:
+            await self._clients.probe(self._topics.source)
+        except ConfigError as error:  # the login was changed
+            self._session.note_problem("login", str(error))
+            raise
 
     def _note_answer(self) -> None:
         self.last_answer = asyncio.get_running_loop().time()
+        self._session.note_problem("login", None)
 
     # --- partitions ---
 
+    def _expect_rebalance(self) -> None:
+        """No poll returns until all members have finished their flows. That is no stall."""
+        limit_s = self._defaults["rebalance_timeout_ms"] / 1000
+        self._session.pauses_until = asyncio.get_running_loop().time() + limit_s + ASK_S
+
     async def revoked(self, partitions: set[Any]) -> None:
-        """End the work on partitions that go to another member, and commit what is done."""
-        assert self._session is not None
+        """Let the flows of partitions that may go to another member finish, and commit."""
+        self._is_revoking = True
+        self._expect_rebalance()
         self._leave(partitions)
         if partitions:
-            await self._session.release(partitions, REVOKE_S)
-            try:
-                await self._commit(attempts=True)
-            except Exception as error:  # noqa: BLE001  # the next owner repeats what was not committed
-                _logger.warning("%s: offsets were not committed: %r", self.name, error)
+            await self._hand_over(partitions)
+        for name in partitions & self._partitions.keys():
+            state = self._partitions[name]
+            if not self._is_exact and (change := state.to_commit(attempts=True)) is not None:
+                self._unsaved[name] = state.saved, change
         await self._drop(partitions)
+
+    async def _hand_over(self, partitions: set[Any]) -> None:
+        if left := await self._session.release(partitions, self._revoke_s):
+            _logger.warning("%s: records that did not finish in time: %d", self.name, left)
+        try:
+            await self._commit_last(partitions)
+        except Exception as error:  # noqa: BLE001  # the next owner repeats what was not committed
+            _logger.warning("%s: offsets were not committed: %r", self.name, error)
 
     def _leave(self, partitions: Iterable[Any]) -> None:
         """Begin no more records of partitions. The reader may be at work on them."""
         for partition in partitions:
-            self._unopened.pop(partition, None)
+            self._unopened.discard(partition)
             if partition in self._partitions:
                 self._partitions[partition].leave()
 
     async def _drop(self, partitions: Iterable[Any]) -> None:
         gone = [self._partitions.pop(each, None) for each in partitions]
+        for state in filter(None, gone):
+            self._session.note_problem(state.name, None)
         owned = [each.transactions for each in gone if each is not None]
         await asyncio.gather(*(each.stop() for each in owned if each is not None))
 
-    async def assigned(self, partitions: set[Any], *, is_ours: bool = False) -> None:
-        """Begin with the offsets and the attempts that earlier owners have committed. If this one
-        had the partitions before, all its attempts have ended.
+    async def assigned(self, partitions: set[Any]) -> None:
+        """Begin with the offsets and the attempts that earlier owners have committed.
 
         aiokafka would log an error, and read on. So the reader tries again, before it reads.
         """
         if self._is_closed:  # its producers would fence the next owner
             return
-        self._unopened |= dict.fromkeys(partitions, is_ours)
+        self._is_revoking = False
+        self._note_answer()
+        self._session.pauses_until = asyncio.get_running_loop().time() + ASK_S
+        self._unopened |= partitions
         try:
             await self._open_partitions()
         except Exception as error:  # noqa: BLE001  # the reader raises it if it stays
@@ -148,9 +203,7 @@ class KafkaSource:
     async def _open_partitions(self) -> None:
         async with self._opening:
             consumer = self._clients.consumer
-            due = {
-                each: ours for each, ours in self._unopened.items() if each in consumer.assignment()
-            }
+            due = self._unopened & consumer.assignment()
             if not due:
                 return
             await self._drop(due)
@@ -166,38 +219,90 @@ class KafkaSource:
                         if error is not None:
                             raise error
                 known = await self._clients.committed(list(due))
-                for each, is_ours in due.items():
+                for each in due:
                     if each in self._unopened:  # else it has just gone to another member
-                        progress = await self._begin_at(each, known[each], is_ours=is_ours)
-                        self._add(each, progress, fenced)
+                        saved = known[each].offset, known[each].metadata or ""
+                        progress = await self._begin_at(each, saved)
+                        if each in self._unopened:
+                            self._add(
+                                Partition(each, progress, fenced.pop(each, None), saved=saved)
+                            )
             finally:
                 await asyncio.gather(*(made.stop() for made in fenced.values()))
 
-    def _add(
-        self, name: Any, progress: PartitionProgress, fenced: dict[Any, PartitionTransactions]
-    ) -> None:
-        """Take a partition with its producer, unless it has gone meanwhile."""
-        if self._unopened.pop(name, None) is not None:
-            self._partitions[name] = Partition(name, progress, fenced.pop(name, None))
-            if name.topic == self._topics.source and self._session is not None:
-                self._session.intake.know(name)
+    def _add(self, state: Partition) -> None:
+        self._unopened.discard(state.name)
+        self._unsaved.pop(state.name, None)
+        self._partitions[state.name] = state
+        if state.name.topic == self._topics.source:
+            self._session.intake.know(state.name)
 
-    async def _begin_at(self, partition: Any, found: Any, *, is_ours: bool) -> PartitionProgress:
-        if found.offset < 0:
-            await self._clients.consumer.seek_to_beginning(partition)
-            return PartitionProgress(None, stays_careful=self._runs_once)
-        self._clients.consumer.seek(partition, found.offset)
-        metadata = "" if is_ours and not self._runs_once else found.metadata
-        return PartitionProgress(found.offset, metadata, stays_careful=self._runs_once)
+    async def _begin_at(self, partition: Any, saved: tuple[int, str]) -> PartitionProgress:
+        """Seek to the first record to run. If no other member has committed since this one failed
+        to, what it has done does not run again.
+        """
+        consumer = self._clients.consumer
+        before, unsaved = self._unsaved.get(partition, (None, saved))
+        offset, metadata = unsaved if before == saved else saved
+        if offset >= 0:
+            consumer.seek(partition, offset)
+            return self._progress_from(offset, metadata, saved)
+        first = await first_offset(consumer, partition, self._policy(partition))
+        return self._progress_from(first, "", saved)
+
+    def _progress_from(
+        self, offset: int | None, metadata: str, saved: tuple[int, str]
+    ) -> PartitionProgress:
+        progress = PartitionProgress(offset, metadata, stays_careful=self._runs_once)
+        progress.assume(*saved)
+        return progress
+
+    def _policy(self, partition: Any) -> str:
+        return policy_of(self._settings, partition, self._topics.source)
+
+    async def _reset(self, name: Any, offset: int) -> None:
+        """Continue a partition that does not have the next offset any more."""
+        consumer, state = self._clients.consumer, self._partitions.get(name)
+        async with asyncio.timeout(ASK_S):
+            first = (await consumer.beginning_offsets([name]))[name]
+            end = (await consumer.end_offsets([name]))[name]
+        if state is None or state.is_leaving:
+            return
+        reset = reset_of(name, offset, first, end, self._policy(name))
+        if reset.offset > offset:
+            state.gap_ends_at = reset.offset
+        elif not await self._rewind(state, reset.offset):
+            return
+        consumer.seek(name, reset.offset)
+        self._session.note_lost(reset.lost, reset.text)
+
+    async def _rewind(self, state: Partition, offset: int) -> bool:
+        """Finish the records in flight, as their offsets will come again with other records.
+        Returns False if the partition has gone meanwhile.
+        """
+        name = state.name
+        state.leave()
+        self._expect_rebalance()
+        await self._hand_over({name})
+        if self._partitions.get(name) is not state or self._is_revoking:
+            return False
+        self._unsaved[name] = state.saved, (offset, "")
+        await self.assigned({name})
+        return True
 
     # --- reading ---
 
     async def read(self, session: Session) -> Sequence[Message]:
         """See `Source`. Polls go on while no partition has room."""
+        with permissions_named("Read", BrokerRefused):
+            return await self._read(session)
+
+    async def _read(self, session: Session) -> Sequence[Message]:
         clock = asyncio.get_running_loop().time
         consumer = self._clients.consumer
         if self._unopened:
             await self._open_partitions()
+        self._results.retry_held(tuple(self._partitions.values()), clock())
         full = self._full(session)
         if full:  # a poll would wait for the others
             await session.wait_for_change(POLL_MS / 1000)
@@ -206,7 +311,7 @@ class KafkaSource:
             self._pause(full, consumer)
             waits = any(each.is_waiting for each in self._partitions.values())
             wait_ms = 0 if full else POLL_MS // 20 if waits else POLL_MS
-            found = await consumer.getmany(timeout_ms=wait_ms, max_records=READ_MAX)
+            found = await self._poll(wait_ms)
             self._poll_at = clock() + FULL_POLL_S
             for partition, records in found.items():
                 if partition in self._partitions:  # else it has just gone to another member
@@ -220,6 +325,35 @@ class KafkaSource:
             self._lag_at = now + LAG_S
         return await self._next(session)
 
+    async def _poll(self, wait_ms: int) -> Mapping[Any, list[Any]]:
+        """Return new records. A partition that cannot be read holds up no other."""
+        from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+
+        clock, consumer = asyncio.get_running_loop().time, self._clients.consumer
+        if clock() >= self._refused_until:
+            self._session.note_problem("fetch", None)
+        try:
+            with permissions_named("Read", BrokerRefused):
+                try:
+                    found: Mapping[Any, list[Any]] = await consumer.getmany(
+                        timeout_ms=wait_ms, max_records=self._read_max
+                    )
+                except errors.OffsetOutOfRangeError as error:
+                    for name, offset in error.args[0].items():
+                        await self._reset(name, offset)
+                except errors.NoOffsetForPartitionError:
+                    pass  # the partition is not open yet
+                else:
+                    return found
+        except BrokerRefused as refused:
+            if clock() >= self._refused_until:
+                _logger.error("%s: %s", self.name, refused)  # the text says all
+            self._session.note_problem("fetch", str(refused))
+            self._refused_until = clock() + REFUSAL_S
+            self._session.pauses_until = max(self._session.pauses_until, clock() + ASK_S)
+            await asyncio.sleep(POLL_MS / 1000)
+        return {}
+
     def _full(self, session: Session) -> set[Any]:
         """Return the partitions that have enough to do."""
         if not session.has_room:
@@ -229,6 +363,7 @@ class KafkaSource:
             for partition, state in self._partitions.items()
             if len(state.buffer) + session.intake.count(partition) >= AHEAD
             or len(state.progress) >= OPEN_MAX
+            or state.is_blocked
         }
 
     def _pause(self, full: set[Any], consumer: Any) -> None:
@@ -249,9 +384,9 @@ class KafkaSource:
             return []
         for each in suspects[:1] or careful:
             each.begin_carefully(self._slots)
-        if any(each.due for each in careful) and not await self._commit(attempts=True):
-            return []  # another member may have them, and knows of no attempts
-        partitions = self._partitions.values()  # some may have gone meanwhile
+        failed = await self._commit(attempts=True) if any(each.due for each in careful) else ()
+        # Some may have gone meanwhile. Another member may have those that have failed.
+        partitions = [each for name, each in self._partitions.items() if name not in failed]
         messages = [message for each in partitions for message in each.take_due()]
         if not suspects:
             for each in partitions:
@@ -264,13 +399,18 @@ class KafkaSource:
 
         consumer = self._clients.consumer
         partitions = [each for each in self._partitions if each in consumer.assignment()]
-        try:
-            ends = await consumer.end_offsets(partitions) if partitions else {}
-            begun = {each: await consumer.position(each) for each in partitions}
-        except IllegalStateError:  # some have just gone to another member
-            return
-        if partitions or await self._clients.is_answered(self._topics.source):
+        source = self._topics.source
+        async with asyncio.timeout(ASK_S):
+            has_topic = await self._clients.has_topic(source)
             self._note_answer()
+            session.note_problem("topic", None if has_topic else f"Kafka has {no_topic(source)}")
+            if not has_topic:
+                return
+            try:
+                ends = await consumer.end_offsets(partitions) if partitions else {}
+                begun = {each: await consumer.position(each) for each in partitions}
+            except IllegalStateError:  # some have just gone to another member
+                return
         lag = sum(max(0, ends[each] - begun[each]) for each in partitions)
         for each, state in self._partitions.items():
             lag += len(state.buffer) + session.intake.count(each)
@@ -294,67 +434,59 @@ class KafkaSource:
 
     async def settle(self, done: Sequence[Settled]) -> None:
         """See `Source`. With transactions, results wait for the next commit."""
-        sending: list[tuple[Settled, asyncio.Future[Any]]] = []
         try:
-            async with asyncio.timeout(SEND_S):
-                for settled in done:
-                    state, record = settled.message.origin
-                    sent = None if settled.written else self._sent_for(settled, record)
-                    if state.transactions is not None:
-                        state.transactions.write(record.offset, sent)
-                    elif sent is not None:
-                        sending.append((settled, await self._send(sent)))
-                for _, future in sending:
-                    await future
-        finally:  # if one was not written, the others are not written again
-            for settled, future in sending:
-                is_written = future.done() and not future.cancelled()
-                settled.written = is_written and future.exception() is None
-        for settled in done:
-            state, record = settled.message.origin
-            state.progress.finish(record.offset)
+            await self._writer.write(done)
+        except Exception as error:
+            raise BrokerRefused(await self._explain(error)) from error
 
-    async def _send(self, sent: Sent) -> asyncio.Future[Any]:
-        future: asyncio.Future[Any] = await self._clients.producer.send(
-            sent.topic, sent.value, key=sent.key, headers=sent.headers
-        )
-        return future
+    async def _explain(self, error: Exception) -> str:
+        """Return why results were not written. A producer waits in silence for a missing topic."""
+        why = missing_permission(error, "Write", *self._topics.written)
+        if why is None:
+            try:
+                async with asyncio.timeout(REFUSAL_S):
+                    missing = self._topics.missing(set(await self._clients.admin.list_topics()))
+            except Exception:  # noqa: BLE001  # aiokafka raises errors of many kinds
+                why = "the broker is unreachable"
+            else:
+                why = repr(error) if missing is None else f"Kafka has {missing}"
+        return f"results wait to be written: {why}"
 
-    def _sent_for(self, settled: Settled, record: Any) -> Sent | None:
-        topics, message = self._topics, settled.message
-        if settled.reason is not None and topics.letters is not None:
-            headers = letter_headers(record, topics.group, settled, record_max(self._settings))
-            return Sent(topics.letters, letter_value(record), record.key, headers)
-        if topics.output is None or settled.reason is not None:
-            return None
-        kept = [each for each in record.headers if message.passes_on(each[0])]
-        if message.traceparent is not None:
-            kept.append(("traceparent", message.traceparent))
-        return Sent(topics.output, settled.result, record.key, kept)
+    async def _commit_last(self, partitions: set[Any]) -> None:
+        """Commit for the next owner. A transaction that has failed is repeated for some seconds."""
+        clock = asyncio.get_running_loop().time
+        ends = clock() + LAST_COMMIT_S
+        while (failed := partitions & await self._commit(attempts=True)) and self._is_exact:
+            states = [self._partitions[name] for name in failed & self._partitions.keys()]
+            if clock() >= ends or all(each.is_taken for each in states):
+                return
+            await asyncio.sleep(POLL_MS / 1000)
 
-    async def _commit(self, *, attempts: bool = False) -> bool:
-        """Commit what all records before are done with. Returns False if the group refuses that. A
-        commit goes on if this is cancelled: the next one would write its results again.
+    async def _commit(self, *, attempts: bool = False) -> set[Any]:
+        """Commit what all records before are done with. Returns the partitions for which that has
+        failed. A commit goes on if this is cancelled: the next one would write its results again.
         """
         task = asyncio.ensure_future(self._commit_all(attempts))
         self._commits.add(task)
         task.add_done_callback(self._commits.discard)
         return await asyncio.shield(task)
 
-    async def _commit_all(self, attempts: bool) -> bool:
+    async def _commit_all(self, attempts: bool) -> set[Any]:
         """Partitions are revoked at any time, so the reader may be committing, too."""
         async with self._committing:
+            states = dict(self._partitions)
+            if isinstance(self._writer, ExactWriter):
+                work = (
+                    self._commit_exactly(self._writer, each, attempts) for each in states.values()
+                )
+                outcomes = zip(states, await asyncio.gather(*work), strict=True)
+                return {name for name, has_succeeded in outcomes if not has_succeeded}
             changes = {
-                partition: change
-                for partition, state in self._partitions.items()
-                if (change := state.progress.to_commit(attempts=attempts)) is not None
+                name: change
+                for name, state in states.items()
+                if (change := state.to_commit(attempts=attempts)) is not None
             }
-            if self._is_exact:
-                states = self._partitions
-                work = (self._commit_exactly(states[each], *changes[each]) for each in changes)
-                await asyncio.gather(*work)
-                return True  # a partition whose commit has failed has no records any more
-            return not changes or await self._commit_offsets(changes)
+            return set() if not changes or await self._commit_offsets(changes) else set(changes)
 
     async def _commit_offsets(self, changes: Mapping[Any, tuple[int, str]]) -> bool:
         from aiokafka.errors import (  # noqa: PLC0415  # an extra, which is there
@@ -370,26 +502,19 @@ class KafkaSource:
             return False
         self._note_answer()
         for partition, change in changes.items():
-            states[partition].progress.committed(*change)
+            states[partition].committed(*change)
         return True
 
-    async def _commit_exactly(self, state: Partition, offset: int, metadata: str) -> None:
-        """Commit results and offset of a partition together. If that fails, nobody knows which of
-        both happened: the partition begins anew at what is committed.
-        """
-        assert state.transactions is not None
-        try:
-            await state.transactions.commit(offset, metadata)
-        except Exception as error:  # noqa: BLE001  # aiokafka raises errors of many kinds
+    async def _commit_exactly(self, writer: ExactWriter, state: Partition, attempts: bool) -> bool:
+        """If another member has had the partition meanwhile, it restarts at what is committed."""
+        was_taken = state.is_taken
+        has_succeeded = await writer.commit(state, attempts=attempts)
+        if state.is_taken and not was_taken:
             where = state.name.topic, state.name.partition
-            _logger.warning("topic %s, partition %d is restarted: %r", *where, error)
-            if state.is_leaving:
-                return
-            assert self._session is not None
-            state.leave()
-            await self._session.release({state.name}, 0.0)
-            if self._partitions.get(state.name) is state:  # else it has gone meanwhile
-                await self.assigned({state.name}, is_ours=True)
-            return
-        self._note_answer()
-        state.progress.committed(offset, metadata)
+            _logger.warning("topic %s, partition %d is restarted: another member had it", *where)
+            if not state.is_leaving:
+                state.leave()
+                await self._session.release({state.name}, 0.0)
+                if self._partitions.get(state.name) is state and not self._is_revoking:
+                    await self.assigned({state.name})
+        return has_succeeded

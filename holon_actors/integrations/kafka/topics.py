@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.kafka.letters import retry_topic
 
-__all__ = ["Topics"]
+__all__ = ["Topics", "no_topic"]
+
+
+def no_topic(name: str) -> str:
+    """Return the words for a topic that Kafka does not list."""
+    return f"no topic {name!r}, or none that the user may describe"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,14 +31,23 @@ class Topics:
         """The topic with letters that are given back to the group."""
         return retry_topic(self.source, self.group)
 
+    @property
+    def written(self) -> list[str]:
+        """The topics that a runner writes to."""
+        return [name for name in (self.output, self.letters) if name is not None]
+
+    def missing(self, there: Collection[str]) -> str | None:
+        """Return which topic of the user's is not among these, or None."""
+        names = self.source, *self.written
+        return next((no_topic(name) for name in names if name not in there), None)
+
     async def prepare(self, admin: Any, bootstrap: str) -> None:
         """Make the retry topic. Raises `ConfigError` if that is refused, or one of the others is
         missing.
         """
         there = set(await admin.list_topics())
-        for name in (self.source, self.output, self.letters):
-            if name is not None and name not in there:
-                raise ConfigError(f"Kafka at {bootstrap}: no topic {name!r}")
+        if (missing := self.missing(there)) is not None:
+            raise ConfigError(f"Kafka at {bootstrap}: {missing}")
         if self.retry not in there:
             await self._make_retry(admin, bootstrap)
 
@@ -52,4 +67,6 @@ class Topics:
         text = f"Kafka at {bootstrap} did not create the topic {self.retry!r}: {kind(*why)}"
         if kind.retriable or kind is errors.InvalidReplicationFactorError:  # brokers are away
             raise ConnectionError(text)
+        if kind in (errors.TopicAuthorizationFailedError, errors.ClusterAuthorizationFailedError):
+            text += "; the user needs Create on it, or Read if it exists"
         raise ConfigError(text)

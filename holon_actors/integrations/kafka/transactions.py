@@ -8,14 +8,16 @@ committed offset is read.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.integrations.kafka.clients import made
+from holon_actors.integrations.kafka.finished import Finished
 from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+from holon_actors.integrations.kafka.refusals import record_fault
 
-__all__ = ["PartitionTransactions", "Sent"]
+__all__ = ["PartitionTransactions", "Sent", "send"]
 
 LIMIT_S = 30.0  # an idempotent producer never gives up by itself
 
@@ -30,6 +32,19 @@ class Sent:
     headers: Any
 
 
+async def send(producer: Any, sent: Sent) -> asyncio.Future[Any]:
+    """Hand a record to a producer. The future has the broker's response, or the producer's
+    error.
+    """
+    future: asyncio.Future[Any]
+    try:
+        future = await producer.send(sent.topic, sent.value, key=sent.key, headers=sent.headers)
+    except Exception as error:  # noqa: BLE001  # aiokafka raises errors of many kinds
+        future = asyncio.get_running_loop().create_future()
+        future.set_exception(error)
+    return future
+
+
 class PartitionTransactions:
     """Keeps what finished records have to write until their offset can be committed."""
 
@@ -40,6 +55,9 @@ class PartitionTransactions:
         self._written: dict[int, Sent | None] = {}
         self._producer: Any = None
         self._is_in_doubt = False  # a commit has begun, and nobody has seen it succeed
+        self._is_trying = False  # a transaction is open that will not be committed
+        self.suspects: list[int] = []  # offsets whose records were in a rejected batch
+        self.sends_alone = False  # each record is a batch of its own
 
     async def start(self) -> None:
         """Fence the last owner."""
@@ -50,14 +68,33 @@ class PartitionTransactions:
         async with asyncio.timeout(LIMIT_S):
             await start_client(self._producer)
 
+    async def restart(self) -> None:
+        """End the open transaction, if there is one. What was written is kept."""
+        await self.stop()
+        await self.start()
+        self._is_in_doubt = self._is_trying = False
+
+    async def fault_of(self, sent: Sent) -> str | None:
+        """Return why a topic rejects a record, or None. `restart` then takes the record back."""
+        async with asyncio.timeout(LIMIT_S):
+            if not self._is_trying:
+                self._is_trying = True
+                await self._producer.begin_transaction()
+            await asyncio.wait([future := await send(self._producer, sent)])
+        if (error := future.exception()) is None:
+            return None
+        if (fault := record_fault(error)) is None:
+            raise error
+        await self.restart()
+        return fault
+
     def write(self, offset: int, sent: Sent | None) -> None:
         """Keep what a finished record has to write."""
         self._written[offset] = sent
 
     async def commit(self, offset: int, metadata: str) -> None:
-        """Write what the records below an offset have left, and the offset, or nothing at all.
-        After an error the partition has to begin anew, as its outcome may be unknown: further
-        commits are refused.
+        """Write an offset and what the records that it covers have left, or nothing at all. After
+        an error the outcome may be unknown: further commits are refused until `restart`.
         """
         from aiokafka.errors import IllegalStateError  # noqa: PLC0415  # an extra
         from aiokafka.structs import OffsetAndMetadata  # noqa: PLC0415  # an extra
@@ -65,25 +102,50 @@ class PartitionTransactions:
         if self._is_in_doubt:
             raise IllegalStateError("the last transaction may have been committed")
         self._is_in_doubt = True
-        due = sorted(each for each in self._written if each < offset)
-        async with asyncio.timeout(LIMIT_S), self._producer.transaction():
+        due = _covered(offset, metadata, self._written)
+        async with asyncio.timeout(LIMIT_S) as limit, self._producer.transaction():
             # The offsets first: aiokafka may mix up the two otherwise.
             known = {self._partition: OffsetAndMetadata(offset, metadata)}
             await self._producer.send_offsets_to_transaction(known, self._group)
-            sending = [
-                await self._producer.send(
-                    sent.topic, sent.value, key=sent.key, headers=sent.headers
-                )
-                for each in due
-                if (sent := self._written[each]) is not None
-            ]
-            # aiokafka would commit without the records that the broker has refused.
-            await asyncio.gather(*sending)
+            await self._send_all(due, limit)
         self._is_in_doubt = False
         for each in due:
             del self._written[each]
 
+    async def _send_all(self, due: list[int], limit: asyncio.Timeout) -> None:
+        """Raise if a record is rejected: aiokafka would commit without it."""
+        sending: dict[int, asyncio.Future[Any]] = {}
+        for each in due:
+            if (sent := self._written[each]) is None:
+                continue
+            future = sending[each] = await send(self._producer, sent)
+            if self.sends_alone:
+                await asyncio.wait([future])
+                limit.reschedule(asyncio.get_running_loop().time() + LIMIT_S)
+            if future.done() and future.exception() is not None:
+                break
+        for future in sending.values():
+            if not future.done():
+                await asyncio.wait([future])
+        errors = {each: error for each, sent in sending.items() if (error := sent.exception())}
+        self.suspects = [each for each, error in errors.items() if record_fault(error)]
+        if errors:
+            raise next(iter(errors.values()))
+
+    def forget(self, offset: int, metadata: str, *, among: Iterable[int]) -> list[int]:
+        """Take in that a commit has succeeded. Returns those of some offsets that it covers."""
+        covered = _covered(offset, metadata, among)
+        for each in covered:
+            self._written.pop(each, None)
+        return covered
+
     async def stop(self) -> None:
         """Close the connection."""
-        if self._producer is not None:
-            await stop_client(self._producer)
+        producer, self._producer = self._producer, None
+        if producer is not None:
+            await stop_client(producer)
+
+
+def _covered(offset: int, metadata: str, among: Iterable[int]) -> list[int]:
+    finished = Finished.read(metadata)
+    return sorted(each for each in among if each < offset or each in finished)

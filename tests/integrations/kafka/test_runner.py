@@ -298,7 +298,7 @@ async def test_a_broker_that_is_away_at_the_start_or_for_a_minute_is_waited_for(
     with own_broker(tmp_path) as broker:
         topics = Topics(broker.address)
         async with runner(topics, "late", flow=wait, output="out") as found:
-            assert found.ready
+            assert "unreachable" in str(found.why_not_ready)
             broker.start()
             await topics.make("out", "late")
             await topics.fill("late", *(b"%d" % number for number in range(30)))
@@ -306,11 +306,12 @@ async def test_a_broker_that_is_away_at_the_start_or_for_a_minute_is_waited_for(
             broker.kill()
             gate.set()
             await wait_out_outage(found, caplog)
-            assert found.ready
+            await until(lambda: not found.ready, within_s=60.0)
             broker.start()
             await topics.fill("late", b"30")
             await until(lambda: len(ran) == 31, within_s=120.0)
             await topics.until_committed("late", "late-group", 31)
+            await until(lambda: found.ready, within_s=60.0)
         assert {int(record.value) for record in await topics.read("out")} == {*range(31)}
 
 

@@ -65,7 +65,7 @@ class Kafka:
     async def stop(self) -> None:
         pass
 
-    async def join(self, topics: list[str], listener: Any) -> None:
+    async def join(self, topics: list[str], listener: Any, _: Any) -> None:
         self.listener = listener
         await self.assign(PART)
 
@@ -77,6 +77,12 @@ class Kafka:
             except KafkaConnectionError:
                 pass
             self.assigned = set(partitions)
+
+    async def started_producer(self) -> Kafka:
+        return self
+
+    async def has_topic(self, _: str) -> bool:
+        return True
 
     async def list_topics(self) -> list[str]:
         return ["in", "in.group.retry", "out"]
@@ -232,7 +238,7 @@ class Transactions(PartitionTransactions):
             del self._written[each]
 
 
-async def test_after_a_transaction_that_failed_its_records_run_again_and_are_written_once(
+async def test_after_a_transaction_that_failed_its_results_are_written_once_and_no_flow_runs_again(
     kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sources, "PartitionTransactions", Transactions)
@@ -243,7 +249,7 @@ async def test_after_a_transaction_that_failed_its_records_run_again_and_are_wri
     async with runner(guarantee="exactly-once", output="out"):
         await until(lambda: sum(map(len, Transactions.written)) == 2)
     assert sorted(offset for due in Transactions.written for offset in due) == [0, 1]
-    assert Counter(ran)[1] == 2
+    assert Counter(ran) == {1: 1, 2: 1}
 
 
 async def test_results_under_way_when_a_drain_begins_are_written_once(

@@ -1,0 +1,123 @@
+"""Commits the results of a partition with its offset, and keeps them until that has succeeded.
+
+After a failure nobody knows whether the transaction was committed. A new producer ends it, and the
+committed offset then tells: the transaction has succeeded, or is repeated with the same results,
+or another member has had the partition meanwhile.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+
+from holon_actors.integrations.consuming.message import Settled
+from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.kafka.clients import Clients
+from holon_actors.integrations.kafka.partition import Partition
+from holon_actors.integrations.kafka.results import Results
+
+__all__ = ["ExactWriter"]
+
+RETRY_S = 1.0
+
+_logger = logging.getLogger("holon_actors")
+
+
+class ExactWriter:
+    """Writes with transactions. `explain` returns a line about an error of a write."""
+
+    def __init__(
+        self,
+        clients: Clients,
+        results: Results,
+        session: Session,
+        explain: Callable[[Exception], Awaitable[str]],
+    ) -> None:
+        self._clients = clients
+        self._results = results
+        self._session = session
+        self._explain = explain
+
+    async def write(self, done: Sequence[Settled]) -> None:
+        """Keep what messages have left for the next commit."""
+        for settled in done:
+            state, record = settled.message.origin
+            settled.is_deferred = True
+            state.uncommitted[record.offset] = settled
+            state.transactions.write(record.offset, self._results.sent_for(settled))
+            state.progress.finish(record.offset)
+
+    async def commit(self, state: Partition, *, attempts: bool) -> bool:
+        """Commit what is due, and return whether that has succeeded. If the partition has turned
+        out to be another member's, `state.is_taken` is set.
+        """
+        assert state.transactions is not None
+        clock = asyncio.get_running_loop().time
+        if state.is_taken or clock() < state.retry_at:
+            return False
+        try:
+            if state.in_doubt is not None and not await self._recover(state):
+                state.is_taken = True
+                return False
+            if (change := state.to_commit(attempts=attempts)) is not None:
+                state.in_doubt = change
+                await state.transactions.commit(*change)
+                self._committed(state, change)
+        except Exception as error:  # noqa: BLE001  # aiokafka raises errors of many kinds
+            if not state.transactions.suspects:
+                state.retry_at = clock() + RETRY_S
+                why = f"partition {state.name.partition}: {await self._explain(error)}"
+                _logger.warning("topic %s, %s", state.name.topic, why)
+                self._session.note_problem(state.name, why)
+            return False
+        self._session.note_problem(state.name, None)
+        return True
+
+    def _committed(self, state: Partition, change: tuple[int, str]) -> None:
+        assert state.transactions is not None
+        for offset in state.transactions.forget(*change, among=state.uncommitted):
+            settled = state.uncommitted.pop(offset)
+            self._session.outbox.count(settled)
+            self._results.note_written(settled)
+        state.committed(*change)
+
+    async def _recover(self, state: Partition) -> bool:
+        """Learn what became of a transaction. Returns False if another member has committed."""
+        assert state.transactions is not None
+        assert state.in_doubt is not None
+        ours = state.saved, state.in_doubt
+        if await self._saved(state) not in ours:  # a new producer would fence that member
+            return False
+        await state.transactions.restart()
+        await self._sort_out(state)
+        saved = await self._saved(state)
+        if saved == state.in_doubt:
+            self._committed(state, saved)
+        state.in_doubt = None
+        return saved in ours
+
+    async def _saved(self, state: Partition) -> tuple[int, str]:
+        found = (await self._clients.committed([state.name]))[state.name]
+        return found.offset, found.metadata or ""
+
+    async def _sort_out(self, state: Partition) -> None:
+        """Find the records for which a batch was rejected, in a transaction that is aborted."""
+        transactions = state.transactions
+        assert transactions is not None
+        suspects, transactions.suspects = transactions.suspects, []
+        has_cause = False
+        for offset in suspects:
+            settled = state.uncommitted[offset]
+            while (sent := self._results.sent_for(settled)) is not None:
+                if (fault := await transactions.fault_of(sent)) is None:
+                    transactions.write(offset, sent)
+                    break
+                has_cause = True
+                if not self._results.fall_back(settled, sent.topic, fault):
+                    self._results.hold(settled)
+                    state.reopen(offset)
+                    break
+        if suspects:
+            transactions.sends_alone |= not has_cause  # the topic accepts less than a batch
+            await transactions.restart()

@@ -1,0 +1,59 @@
+"""What it means if a broker rejects a request: a fault of one record, or a missing permission."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from holon_actors.integrations.kafka.corrections import INVALID_RECORD
+
+__all__ = ["missing_permission", "permissions_named", "record_fault"]
+
+_TOO_LARGE = "it exceeds max.message.bytes of the topic, or max_request_size of the client"
+_INVALID = "the record is invalid; a compacted topic requires a key"
+_RECORD_FAULTS = {  # by Kafka's error codes
+    2: _INVALID,  # as older brokers report it
+    10: _TOO_LARGE,
+    18: "it exceeds segment.bytes of the topic",
+    32: "its timestamp is outside the limits of the topic",
+    INVALID_RECORD: _INVALID,
+}
+_TOPIC, _GROUP, _CLUSTER, _TRANSACTIONAL_ID = 29, 30, 31, 53
+
+
+def record_fault(error: BaseException) -> str | None:
+    """Return why a topic will never accept a record, or None if the error is not about a record.
+    Kafka rejects whole batches, so only a record that was sent alone is known to be the cause.
+    """
+    return None if isinstance(error, OSError) else _RECORD_FAULTS.get(getattr(error, "errno", 0))
+
+
+def missing_permission(error: BaseException | None, operation: str, *topics: str) -> str | None:
+    """Return which ACL an error asks for, or None. `operation` is what was done with topics, and
+    `topics` are named if the error names none.
+    """
+    while error is not None:
+        code = 0 if isinstance(error, OSError) else getattr(error, "errno", 0)
+        if code in (_TOPIC, _GROUP, _CLUSTER, _TRANSACTIONAL_ID):
+            named = error.args[0] if error.args else set(topics)
+            if code == _TOPIC and len(topics) == 1:
+                named = topics[0]
+            names = " and ".join(map(repr, sorted(named) if isinstance(named, set) else [named]))
+            needed = {
+                _GROUP: f"Read on the group {names}",
+                _TRANSACTIONAL_ID: f"Write on the transactional id {names}",
+            }.get(code, f"{operation} on the topic {names}")  # any topic opens the cluster
+            return f"Kafka denied access: the user needs {needed}"
+        error = error.__cause__
+    return None
+
+
+@contextmanager
+def permissions_named(operation: str, kind: type[Exception], *topics: str) -> Iterator[None]:
+    """Raise an error of this kind in place of one for a missing ACL."""
+    try:
+        yield
+    except Exception as error:
+        if isinstance(error, kind) or not (why := missing_permission(error, operation, *topics)):
+            raise
+        raise kind(why) from error

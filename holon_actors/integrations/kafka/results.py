@@ -1,0 +1,174 @@
+"""Writes results and dead letters, and decides what becomes of one that its topic rejects.
+
+A rejected result becomes a dead letter. A rejected dead letter is tried in a plainer form. If
+nothing is accepted, the record is held: its partition waits, and the write is retried.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from typing import Any
+
+from holon_actors.integrations.consuming.message import Settled
+from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.kafka.clients import Clients
+from holon_actors.integrations.kafka.letters import KEYLESS, letter_headers, letter_value
+from holon_actors.integrations.kafka.partition import Partition
+from holon_actors.integrations.kafka.refusals import record_fault
+from holon_actors.integrations.kafka.topics import Topics
+from holon_actors.integrations.kafka.transactions import Sent, send
+
+__all__ = ["Results", "Writer"]
+
+SEND_S = 10.0  # without a response, until that is reported; the producer itself never gives up
+HOLD_S = 10.0  # between attempts to write what a topic has rejected
+_SHORT_REASON = 200  # characters
+
+_logger = logging.getLogger("holon_actors")
+
+
+class Results:
+    """Turns messages that are done into records."""
+
+    def __init__(self, topics: Topics, size_max: int, session: Session) -> None:
+        self._topics = topics
+        self._size_max = size_max
+        self._session = session
+        self._keyed: set[Settled] = set()  # dead letters that get a key, as their record has none
+        self._retry_at = 0.0
+
+    def sent_for(self, settled: Settled) -> Sent | None:
+        """Return the record to write, if there is one."""
+        topics, message = self._topics, settled.message
+        record = message.origin[1]
+        if settled.reason is not None and topics.letters is not None:
+            headers = letter_headers(record, topics.group, settled, self._size_max)
+            key = record.key
+            if settled in self._keyed:
+                key = f"{record.topic}:{record.partition}:{record.offset}".encode()
+                headers = [*headers, (KEYLESS, b"1")]
+            return Sent(topics.letters, letter_value(record), key, headers)
+        if topics.output is None or settled.reason is not None:
+            return None
+        kept = [each for each in record.headers if message.passes_on(each[0])]
+        if message.traceparent is not None:
+            kept.append(("traceparent", message.traceparent))
+        return Sent(topics.output, settled.result, record.key, kept)
+
+    def fall_back(self, settled: Settled, topic: str, fault: str) -> bool:
+        """Take in that a topic has rejected a record. Returns whether there is another to try."""
+        message = settled.message
+        rejected = f"the topic {topic!r} rejected it: {fault}"
+        if settled.reason is None and self._topics.letters is not None:
+            settled.reason = f"the result cannot be written: {rejected}"
+        elif settled.reason and "key" in fault and message.key is None and self._gets_key(settled):
+            pass
+        elif settled.reason and (settled.stack or len(settled.reason) > _SHORT_REASON):
+            settled.reason, settled.stack = settled.reason[:_SHORT_REASON], ""
+        else:
+            what = "result" if settled.reason is None else "dead letter"
+            where = self._session.source.name, message.place
+            _logger.error("%s, %s: the partition waits for its %s, as %s", *where, what, rejected)
+            return False
+        return True
+
+    def _gets_key(self, settled: Settled) -> bool:
+        is_new = settled not in self._keyed
+        self._keyed.add(settled)
+        return is_new
+
+    def hold(self, settled: Settled) -> None:
+        """Keep a message for a later attempt, and start no more records of its partition."""
+        state, record = settled.message.origin
+        settled.is_deferred = True
+        state.held[record.offset] = settled
+        state.halted_by[record.offset] = settled.message
+        if not state.is_leaving:
+            self._session.intake.halt(settled.message)
+
+    def retry_held(self, states: Sequence[Partition], now: float) -> None:
+        """Have the held messages written again, if it is time."""
+        if now < self._retry_at:
+            return
+        self._retry_at = now + HOLD_S
+        for state in states:
+            for offset in sorted(state.held):
+                self._session.outbox.put(state.held.pop(offset))
+
+    def note_written(self, settled: Settled) -> None:
+        """Take in that the broker has all that a message has left."""
+        state, record = settled.message.origin
+        self._keyed.discard(settled)
+        if state.halted_by.pop(record.offset, None) is not None:
+            self._session.resume(settled.message)
+
+
+class Writer:
+    """Writes records without transactions. After an error, `write` gets the same messages again."""
+
+    def __init__(self, clients: Clients, results: Results) -> None:
+        self._clients = clients
+        self._results = results
+        self._sending: dict[Settled, asyncio.Future[Any]] = {}  # these are not sent again
+        self._is_careful = False  # something of these messages was not accepted
+
+    async def write(self, done: Sequence[Settled]) -> None:
+        """Write or hold what each message has left."""
+        if not self._is_careful and not any(each.message.origin[0].halted_by for each in done):
+            await self._write_together(done)
+        for settled in done:
+            state, record = settled.message.origin
+            if not settled.written and record.offset not in state.held:
+                await self._write_alone(settled)
+            if settled.written:
+                settled.is_deferred = False
+                self._results.note_written(settled)
+        self._is_careful = False
+        for settled in done:
+            if settled.written:
+                state, record = settled.message.origin
+                state.progress.finish(record.offset)
+
+    async def _write_together(self, done: Sequence[Settled]) -> None:
+        producer = None
+        async with asyncio.timeout(SEND_S):
+            for settled in done:
+                if settled.written or settled in self._sending:
+                    continue
+                if (sent := self._results.sent_for(settled)) is None:
+                    settled.written = True
+                    continue
+                producer = producer or await self._clients.started_producer()
+                self._sending[settled] = await send(producer, sent)
+            for future in self._sending.values():
+                if not future.done():
+                    await asyncio.wait([future])
+        for settled, future in self._sending.items():
+            settled.written = future.exception() is None
+            self._is_careful |= not settled.written
+        self._sending.clear()
+        if self._is_careful:
+            await self._clients.drop_producer()
+
+    async def _write_alone(self, settled: Settled) -> None:
+        state, record = settled.message.origin
+        if state.waits_for_key(record):
+            self._results.hold(settled)
+            return
+        while (sent := self._results.sent_for(settled)) is not None:
+            async with asyncio.timeout(SEND_S):
+                if settled not in self._sending:
+                    producer = await self._clients.started_producer()
+                    self._sending[settled] = await send(producer, sent)
+                await asyncio.wait([self._sending[settled]])
+            if (error := self._sending.pop(settled).exception()) is None:
+                break
+            await self._clients.drop_producer()
+            if (fault := record_fault(error)) is None:
+                raise error
+            if not self._results.fall_back(settled, sent.topic, fault):
+                self._results.hold(settled)
+                return
+        settled.written = True
