@@ -6,6 +6,7 @@ import traceback
 from dataclasses import dataclass
 from typing import Literal
 
+from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Answer, Code
 from holon_actors.util.backoff import jittered_backoff_s
 from holon_actors.util.random_source import UniformSource
@@ -28,7 +29,9 @@ class Disposition:
     stack: str = ""  # where the flow has failed
 
 
-def disposition_of(answer: Answer, attempts: int, attempts_max: int) -> Disposition:
+def disposition_of(
+    answer: Answer, attempts: int, attempts_max: int, *, runs_once: bool = False
+) -> Disposition:
     """Return what becomes of a message after so many attempts, this one included."""
     match answer.code:
         case Code.OK:
@@ -39,7 +42,9 @@ def disposition_of(answer: Answer, attempts: int, attempts_max: int) -> Disposit
             return Disposition("dead", reason_of(answer))
         case Code.REJECTED:
             return Disposition("dead", reason_of(answer))
-    if attempts < attempts_max:
+    if not runs_once and is_store_outage(answer.error):  # no fault of the message
+        return Disposition("again", reason_of(answer), counts=False)
+    if attempts < attempts_max and not runs_once:
         return Disposition("again", reason_of(answer))
     lines = [] if answer.error is None else traceback.format_exception(answer.error)
     return Disposition("dead", reason_of(answer), stack="".join(lines)[-STACK_MAX:])

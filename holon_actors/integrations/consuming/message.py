@@ -26,6 +26,7 @@ class Message:
     key: bytes | None = None  # messages with the same key keep their order
     headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
     attempts: int = 1  # this one included
+    outages: int = 0  # runs that have failed for a store: no attempts, but the backoff grows
     has_begun: bool = False  # this attempt
     traceparent: bytes | None = None  # of the flow's run, if that is recorded
     timestamp_ms: int | None = None  # since 1970

@@ -331,8 +331,8 @@ class Session:
         if message in self._given_up:
             self._forget(message)
             return
-        most = 1 if self._settings.runs_once else self._settings.max_attempts
-        disposition = disposition_of(answer, message.attempts, most)
+        most, runs_once = self._settings.max_attempts, self._settings.runs_once
+        disposition = disposition_of(answer, message.attempts, most, runs_once=runs_once)
         result = None
         if disposition.verdict == "done":
             try:
@@ -351,6 +351,7 @@ class Session:
         else:
             if disposition.counts:
                 self._counts["failed"] += 1
+            if disposition.reason:
                 _logger.warning("%s, %s: %s", self.source.name, message.place, disposition.reason)
             if disposition.verdict == "dead" and self._settings.halts:
                 self.intake.halt(message)
@@ -369,7 +370,8 @@ class Session:
 
     async def _try_again(self, message: Message, disposition: Disposition) -> None:
         """Begin anew after a pause. The message keeps its slot: if all fail, none are added."""
-        await asyncio.sleep(pause_s(message.attempts, self._rng))
+        await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
+        message.outages += bool(disposition.reason) and not disposition.counts
         self.intake.rest(message, rests=False)
         if disposition.counts:
             try:

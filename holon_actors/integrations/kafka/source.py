@@ -271,9 +271,9 @@ class KafkaSource:
         reset = reset_of(name, offset, first, end, self._policy(name))
         if reset.offset > offset:
             state.gap_ends_at = reset.offset
+            consumer.seek(name, reset.offset)
         elif not await self._rewind(state, reset.offset):
             return
-        consumer.seek(name, reset.offset)
         self._session.note_lost(reset.lost, reset.text)
 
     async def _rewind(self, state: Partition, offset: int) -> bool:

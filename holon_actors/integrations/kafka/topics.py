@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
@@ -10,6 +11,8 @@ from holon_actors.errors import ConfigError
 from holon_actors.integrations.kafka.letters import retry_topic
 
 __all__ = ["Topics", "no_topic"]
+
+KNOWN_S = 10.0  # until the brokers list a new topic
 
 
 def no_topic(name: str) -> str:
@@ -50,6 +53,10 @@ class Topics:
             raise ConfigError(f"Kafka at {bootstrap}: {missing}")
         if self.retry not in there:
             await self._make_retry(admin, bootstrap)
+            # A group that forms before the brokers know the topic would overlook it for minutes.
+            async with asyncio.timeout(KNOWN_S):
+                while self.retry not in await admin.list_topics():  # noqa: ASYNC110  # no event
+                    await asyncio.sleep(0.02)
 
     async def _make_retry(self, admin: Any, bootstrap: str) -> None:
         from aiokafka import errors  # noqa: PLC0415  # an extra, which is there

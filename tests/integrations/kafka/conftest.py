@@ -21,21 +21,23 @@ from tests.support.services.server import ServiceMissing, skip_or_fail
 
 
 @pytest.fixture(scope="session")
-def bootstrap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    known = os.environ.get("HOLON_KAFKA_BOOTSTRAP")
-    if known:
-        yield known
-        return
-    with own_broker(tmp_path_factory.mktemp("kafka")) as broker:
-        broker.start()
-        yield broker.address
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+    """The broker that the tests share. Those that ask for it need its settings."""
+    with own_broker(tmp_path_factory.mktemp("kafka"), has_logins=True) as found:
+        found.start()
+        yield found
+
+
+@pytest.fixture(scope="session")
+def bootstrap(request: pytest.FixtureRequest) -> str:
+    return os.environ.get("HOLON_KAFKA_BOOTSTRAP") or request.getfixturevalue("broker").address
 
 
 @contextmanager
-def own_broker(folder: Path, login: tuple[str, str] | None = None) -> Iterator[KafkaBroker]:
+def own_broker(folder: Path, *, has_logins: bool = False) -> Iterator[KafkaBroker]:
     """Yield a broker that has not started yet, and kill it at the end."""
     try:
-        broker = KafkaBroker(folder, login=login)
+        broker = KafkaBroker(folder, has_logins=has_logins)
     except ServiceMissing as error:
         skip_or_fail(error)
     try:
@@ -60,28 +62,29 @@ class Topics:
     def __init__(self, bootstrap: str) -> None:
         self.bootstrap = bootstrap
 
-    async def make(self, *names: str, partitions: int = 2) -> None:
-        async with self._admin() as admin:
-            await admin.create_topics([NewTopic(name, partitions, 1) for name in names])
+    async def make(self, *names: str, partitions: int = 2, config: Any = None) -> None:
+        async with self.admin() as admin:
+            made = [NewTopic(name, partitions, 1, topic_configs=config) for name in names]
+            await admin.create_topics(made)
             # The broker learns of them a moment after the controller has answered.
             while not {*names} <= {*await admin.list_topics()}:  # noqa: ASYNC110  # nobody tells
                 await asyncio.sleep(0.01)
 
     async def delete(self, name: str) -> None:
-        async with self._admin() as admin:
+        async with self.admin() as admin:
             await admin.delete_topics([name])
             while name in await admin.list_topics():  # noqa: ASYNC110  # nobody tells
                 await asyncio.sleep(0.01)
 
-    async def new(self, partitions: int = 2) -> str:
+    async def new(self, partitions: int = 2, config: Any = None) -> str:
         """Make a topic that nobody else has."""
         name = f"topic-{uuid4().hex[:12]}"
-        await self.make(name, partitions=partitions)
+        await self.make(name, partitions=partitions, config=config)
         return name
 
     async def committed(self, topic: str, group: str) -> int:
         """Return the sum of the offsets that a group has committed."""
-        async with self._admin() as admin:
+        async with self.admin() as admin:
             try:
                 offsets = await admin.list_consumer_group_offsets(group)
             except GroupCoordinatorNotAvailableError:  # the broker has not had a group yet
@@ -93,7 +96,7 @@ class Topics:
         while await self.committed(topic, group) < least:  # noqa: ASYNC110  # nobody tells
             await asyncio.sleep(0.05)
 
-    def _admin(self) -> AbstractAsyncContextManager[AIOKafkaAdminClient]:
+    def admin(self) -> AbstractAsyncContextManager[AIOKafkaAdminClient]:
         return running(AIOKafkaAdminClient(bootstrap_servers=self.bootstrap))
 
     async def fill(self, topic: str, *values: bytes) -> None:

@@ -15,6 +15,7 @@ from aiokafka.errors import KafkaConnectionError
 from holon_actors import ConfigError
 from holon_actors.integrations.kafka import KafkaRunner
 from holon_actors.integrations.kafka.clients import checked_settings, explained
+from holon_actors.integrations.kafka.member_settings import consumer_defaults, revoke_s
 from tests.integrations.grpc.certificates import make_certificates
 
 
@@ -63,6 +64,44 @@ async def test_a_broker_that_refuses_the_certificate_of_the_client_is_not_one_th
     error = await explained(KafkaConnectionError("unable to bootstrap"), settings)
     assert ("client certificate" in str(error)) is is_refusal
     assert isinstance(error, ConfigError) is is_refusal
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("group_id", "other"),
+        ("bootstrap_servers", "127.0.0.1:2"),
+        ("topics", ["other"]),
+        ("transactional_id", "mine"),
+        ("enable_auto_commit", True),
+        ("auto_commit_interval_ms", 100),
+        ("enable_idempotence", False),
+        ("auto_offset_reset", "newest"),
+        ("isolation_level", "serializable"),
+        ("max_poll_records", 0),
+    ],
+)
+def test_a_setting_that_a_runner_cannot_follow_is_rejected(name: str, value: Any) -> None:
+    place = {"bootstrap": "127.0.0.1:1", "topic": "in", "group": "g", "output": "out"}
+    with pytest.raises(ConfigError, match=name):
+        KafkaRunner(flow=abs, guarantee="exactly-once", client={name: value}, **place)
+
+
+@pytest.mark.parametrize("grace_s", [6.0, 35.0, 3_605.0])
+def test_by_default_the_group_waits_for_flows_of_any_time_limit(grace_s: float) -> None:
+    defaults = consumer_defaults({}, grace_s)
+    assert revoke_s({}, grace_s) == grace_s
+    assert 1000 * grace_s + 3_000 < defaults["rebalance_timeout_ms"]
+    assert defaults["rebalance_timeout_ms"] < defaults["max_poll_interval_ms"]
+
+
+def test_a_rebalance_timeout_that_cuts_flows_short_is_kept_and_warned_of(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    client = {"rebalance_timeout_ms": 25_000}
+    KafkaRunner(bootstrap="127.0.0.1:1", topic="in", group="g", flow=abs, client=client)
+    assert "leaves 15 s for flows" in caplog.text
+    assert consumer_defaults(client, 35.0)["rebalance_timeout_ms"] == 25_000
 
 
 @pytest.mark.parametrize("password", [{}, {"sasl_plain_password": 1234}])

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.kafka.finished import Finished
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from tests.support.soak import runs
 
@@ -31,6 +32,37 @@ def test_only_the_records_before_the_first_open_one_are_committed() -> None:
     assert progress.to_commit() == (10, "")
     progress.committed(10, "")
     assert progress.to_commit() is None
+
+
+def test_the_next_owner_learns_what_is_done_behind_the_offset_and_passes_it() -> None:
+    first = PartitionProgress(0, stays_careful=True)
+    add(first, 0, 2, 3, 5, 8)
+    for offset in (2, 3, 8):
+        first.finish(offset)
+    change = first.to_commit(attempts=True, is_last=True)
+    assert change is not None
+    second = PartitionProgress(*change, stays_careful=True)
+    assert [each for each in (0, 2, 3, 5, 8, 9) if each not in second.finished] == [0, 5, 9]
+    add(second, 0, 5)
+    second.finish(0)
+    change = second.to_commit()
+    assert change is not None
+    assert (change[0], 8 in Finished.read(change[1])) == (5, True)
+    second.finish(5)
+    assert second.to_commit() == (9, "")
+
+
+def test_finished_records_keep_their_format_and_fit_into_the_metadata() -> None:
+    stored = "3:1,done1:eNoz0TPSM9YzBAAFXwFV,"
+    assert Finished.read(stored).behind(0) == [(4, 6), (9, 10)]
+    assert not Finished.read("done1:other,done2:eNoz0TPSM9YzBAAFXwFV")
+    rng = random.Random(0)
+    done = {rng.randrange(10**6) for _ in range(5_000)}
+    text = Finished((each, each + 1) for each in done).text()
+    told = {each for first, end in Finished.read(text).behind(0) for each in range(first, end)}
+    assert len(text) < 2_050
+    assert min(done) in told
+    assert told < done
 
 
 def test_an_attempt_that_nobody_saw_the_end_of_counts() -> None:

@@ -24,7 +24,6 @@ from holon_actors.viz import TraceRecorder
 from tests.integrations.kafka.conftest import Topics, own_broker
 from tests.integrations.kafka.member import KILLED, STOPS, member
 from tests.integrations.outages import hang_first_session, silent_s, wait_out_outage
-from tests.mesh.processes import started
 from tests.support.waiting import until
 
 # The first test waits for the broker, and the very first one for its jars.
@@ -242,7 +241,7 @@ async def test_a_member_that_wakes_up_after_its_partition_has_gone_writes_nothin
         await topics.fill(name, b"1")
         await topics.until_committed(name, f"{name}-group", 2)  # it is a member again
     assert [int(record.value) for record in await topics.read(output)] == [2 * STOPS, 2]
-    assert "partition 0 is restarted" in capfd.readouterr().err
+    assert "ProducerFenced" in capfd.readouterr().err
 
 
 async def test_a_member_without_partitions_shows_that_its_broker_answers(
@@ -313,26 +312,6 @@ async def test_a_broker_that_is_away_at_the_start_or_for_a_minute_is_waited_for(
             await topics.until_committed("late", "late-group", 31)
             await until(lambda: found.ready, within_s=60.0)
         assert {int(record.value) for record in await topics.read("out")} == {*range(31)}
-
-
-async def test_a_login_that_the_broker_refuses_is_named(tmp_path: Path) -> None:
-    with own_broker(tmp_path, login=("shop", "right")) as broker:
-        broker.start()
-        login = {"security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "PLAIN"}
-        wrong = {**login, "sasl_plain_username": "shop", "sasl_plain_password": "wrong"}
-        with pytest.raises(ConfigError, match="the login"):
-            async with runner(Topics(broker.address), "any", client=wrong):
-                pass
-        right = {**wrong, "sasl_plain_password": "right"}
-        with pytest.raises(ConfigError, match="no topic 'any'"):
-            async with runner(Topics(broker.address), "any", client=right):
-                pass
-        settings = tmp_path / "login.toml"
-        settings.write_text("".join(f'{name} = "{text}"\n' for name, text in right.items()))
-        place = ["--kafka", broker.address, "--topic=any", "--group=g", "--dlq=any"]
-        for command in (["dlq", "list"], ["consume", f"{Path(__file__).parent}/member.py:double"]):
-            process = await started(*command, *place, f"--kafka-client={settings}")
-            assert b"no topic 'any'" in (await process.communicate())[1]
 
 
 def test_a_setting_that_aiokafka_does_not_have_is_named() -> None:

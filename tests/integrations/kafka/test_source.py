@@ -102,6 +102,9 @@ class Kafka:
     def paused(self) -> set[TopicPartition]:
         return set()
 
+    def pause(self, *_: TopicPartition) -> None:
+        pass
+
     def seek(self, _: TopicPartition, offset: int) -> None:
         self.position_now = offset
 
@@ -219,6 +222,7 @@ class Transactions(PartitionTransactions):
     written: ClassVar[list[list[int]]] = []
     gate: asyncio.Event | None = None
     failure: Exception | None = None  # of the next commit
+    kafka: Kafka | None = None  # gets the offsets
 
     async def start(self) -> None:
         pass
@@ -232,6 +236,8 @@ class Transactions(PartitionTransactions):
             failure, Transactions.failure = Transactions.failure, None
             raise failure
         self.written.append(due)
+        if self.kafka is not None:
+            self.kafka.offset = OffsetAndMetadata(offset, metadata)
         if self.gate is not None:
             await self.gate.wait()
         for each in due:
@@ -243,6 +249,7 @@ async def test_after_a_transaction_that_failed_its_results_are_written_once_and_
 ) -> None:
     monkeypatch.setattr(sources, "PartitionTransactions", Transactions)
     monkeypatch.setattr(Transactions, "written", [])
+    monkeypatch.setattr(Transactions, "kafka", kafka)
     monkeypatch.setattr(Transactions, "failure", KafkaConnectionError("away"))
     kafka.records = [b"1", b"2"]
     kafka.offset = OffsetAndMetadata(0, "")
@@ -315,6 +322,26 @@ async def test_a_flow_that_may_run_once_only_does_not_begin_if_the_group_refuses
     async with runner(flow=pay):
         await until(lambda: len(refused) > 3)
     assert ran == []
+
+
+async def test_records_whose_commit_was_rejected_do_not_run_again_if_the_partition_comes_back(
+    kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def refuse(_: object) -> None:
+        raise CommitFailedError("the member was dropped in an outage")
+
+    @flow(idempotent=False)
+    def pay(x: int) -> None:
+        ran.append(x)
+        meanwhile.setattr(kafka, "commit", refuse)
+
+    kafka.records = [b"1"]
+    async with runner(flow=pay, dlq="out") as found:
+        with monkeypatch.context() as meanwhile:
+            await until(lambda: found.counts["done"])
+            await kafka.assign(PART)
+        await until(lambda: kafka.offset.offset == 1)
+    assert (ran, kafka.sent) == ([1], [])
 
 
 async def test_a_runner_whose_end_is_cancelled_stops_all_of_its_clients(

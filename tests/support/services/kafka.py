@@ -10,9 +10,10 @@ import struct
 import subprocess
 from pathlib import Path
 
+from tests.integrations.grpc.certificates import make_certificates
 from tests.support.services.server import ServiceMissing, ServiceProcess, kept_port
 
-__all__ = ["KafkaBroker", "jars"]
+__all__ = ["PASSWORD", "USER", "KafkaBroker", "jars"]
 
 VERSION = "4.4.0"
 HERE = Path(__file__).parent
@@ -26,6 +27,7 @@ SETTINGS = {
     "auto.create.topics.enable": "false",
     "group.initial.rebalance.delay.ms": "0",
     "group.min.session.timeout.ms": "500",  # tests kill members, and wait until others know
+    "log.cleaner.backoff.ms": "200",  # tests wait for compaction
     "log.cleaner.dedupe.buffer.size": "2097152",  # the usual one takes half of the memory
     **dict.fromkeys(
         (
@@ -37,7 +39,7 @@ SETTINGS = {
     ),
 }
 _METADATA = struct.pack(">ihhihi?", 15, 3, 4, 0, -1, 0, False)  # a request for no topics
-_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 0, -1)  # a request that needs no login
+USER, PASSWORD = "shop", "right"  # who has no permissions until a test grants some
 
 
 def jars() -> Path:
@@ -65,48 +67,59 @@ def jars() -> Path:
     return folder
 
 
-def _login(name: str, password: str) -> dict[str, str]:
-    """Return the settings with which clients need a name and a password."""
-    module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
-    known = f'username="{name}" password="{password}" user_{name}="{password}"'
+def _logins(folder: Path) -> dict[str, str]:
+    """Return the settings of a listener with SCRAM over TLS. Only its clients are subject to
+    ACLs.
+    """
+    make_certificates(folder)
+    keystore = folder / "keystore.pem"
+    keystore.write_text("".join((folder / f"server.{end}").read_text() for end in ("key", "pem")))
+    module = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
     return {
-        "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,TLS:SASL_SSL",
         "inter.broker.listener.name": "PLAINTEXT",
-        "sasl.enabled.mechanisms": "PLAIN",
-        "sasl.mechanism.inter.broker.protocol": "PLAIN",
-        "listener.name.plaintext.plain.sasl.jaas.config": f"{module} {known};",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "listener.name.tls.scram-sha-512.sasl.jaas.config": module,
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": str(keystore),
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
     }
 
 
 class KafkaBroker(ServiceProcess):
-    """A broker that is its own controller. With `login`, a name and a password, clients need it."""
+    """A broker that is its own controller. With `has_logins` it also listens at `tls_address`, with
+    a certificate of the authority `cafile`.
+    """
 
-    def __init__(self, folder: Path, *, login: tuple[str, str] | None = None) -> None:
-        self._needs_login = login is not None
+    def __init__(self, folder: Path, *, has_logins: bool = False) -> None:
         self.port, controller = kept_port(self), kept_port(self)
         self.address = f"127.0.0.1:{self.port}"
-        places = {
-            "listeners": f"PLAINTEXT://{self.address},CONTROLLER://127.0.0.1:{controller}",
-            "advertised.listeners": f"PLAINTEXT://{self.address}",
+        settings, listeners, users = dict(SETTINGS), f"PLAINTEXT://{self.address}", list[str]()
+        if has_logins:
+            self.tls_address, self.cafile = f"127.0.0.1:{kept_port(self)}", str(folder / "ca.pem")
+            settings |= _logins(folder)
+            listeners += f",TLS://{self.tls_address}"
+            users = ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"]
+        settings |= {
+            "listeners": f"{listeners},CONTROLLER://127.0.0.1:{controller}",
+            "advertised.listeners": listeners,
             "controller.quorum.voters": f"1@127.0.0.1:{controller}",
             "log.dirs": str(folder / "data"),
         }
-        settings = SETTINGS | places | ({} if login is None else _login(*login))
         config = folder / "server.properties"
         config.write_text("".join(f"{k}={v}\n" for k, v in settings.items()))
         java = [*JAVA, "-cp", f"{jars()}/*"]
         format_log = [*java, "kafka.tools.StorageTool", "format", "-t", CLUSTER, "-c", str(config)]
-        subprocess.run(format_log, check=True, capture_output=True)
+        subprocess.run([*format_log, *users], check=True, capture_output=True)
         super().__init__(folder, [*java, "kafka.Kafka", str(config)])
 
     def answers(self) -> bool:
         """Return whether the broker counts itself among those that live. An open port says less."""
         try:
             with socket.create_connection(("127.0.0.1", self.port), timeout=2) as connection:
-                connection.sendall(_VERSIONS if self._needs_login else _METADATA)
+                connection.sendall(_METADATA)
                 answer = connection.makefile("rb").read(16)
-                if self._needs_login:
-                    return len(answer) == 16 and struct.unpack(">iih", answer[:10])[2] == 0
                 return len(answer) == 16 and struct.unpack(">iiii", answer)[3] > 0
         except OSError:
             return False

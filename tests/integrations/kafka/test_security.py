@@ -1,0 +1,137 @@
+"""SCRAM over TLS and ACLs, with a real broker."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiokafka.protocol.admin import CreateAclsRequest
+
+from holon_actors import ConfigError, flow
+from holon_actors.integrations.kafka import KafkaRunner
+from tests.integrations.kafka.conftest import Topics
+from tests.mesh.processes import started
+from tests.support.services.kafka import PASSWORD, USER, KafkaBroker
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
+KINDS = {"topic": 2, "group": 3, "transactional id": 5}  # Kafka's codes
+OPERATIONS = {"Read": 3, "Write": 4, "Create": 5, "Describe": 8}
+LITERAL, PREFIXED, ALLOW = 3, 4, 3
+Acl = tuple[str, str, str]  # the operation, the kind of resource, and its name
+
+
+@pytest.fixture
+def topics(broker: KafkaBroker) -> Topics:
+    return Topics(broker.address)
+
+
+def login(broker: KafkaBroker, password: str = PASSWORD) -> dict[str, str]:
+    return {
+        "security_protocol": "SASL_SSL",
+        "sasl_mechanism": "SCRAM-SHA-512",
+        "sasl_plain_username": USER,
+        "sasl_plain_password": password,
+        "ssl_cafile": broker.cafile,
+    }
+
+
+async def grant(topics: Topics, *acls: Acl) -> None:
+    async with topics.admin() as admin:
+        for operation, kind, name in acls:
+            pattern = PREFIXED if name.endswith(".") else LITERAL
+            who = f"User:{USER}", "*"
+            asked = CreateAclsRequest(
+                KINDS[kind], name, pattern, *who, OPERATIONS[operation], ALLOW
+            )
+            assert (await admin._send_request(asked)).creation_responses[0][0] == 0
+    await topics.new(1)  # the broker learns of changes in their order
+
+
+class Shop:
+    """Topics, and a runner that logs in. `acls` has those that the manual lists."""
+
+    def __init__(self, broker: KafkaBroker, source: str, output: str) -> None:
+        self.broker, self.source, self.output = broker, source, output
+        self.ran: list[int] = []
+        retry = f"{source}.{source}.retry"
+        self.acls = {
+            "source": ("Read", "topic", source),
+            "retry": ("Read", "topic", retry),
+            "create": ("Create", "topic", retry),
+            "group": ("Read", "group", source),
+            "output": ("Write", "topic", output),
+            "id": ("Write", "transactional id", f"{source}."),
+        }
+
+    def without(self, *names: str) -> list[Acl]:
+        seen = [("Describe", "topic", name) for name in (self.source, self.output)]
+        return [*(acl for name, acl in self.acls.items() if name not in names), *seen]
+
+    def runner(self, **options: Any) -> KafkaRunner:
+        @flow(idempotent=False)
+        async def note(x: int) -> int:
+            self.ran.append(x)
+            return x
+
+        place = {"topic": self.source, "group": self.source, "output": self.output}
+        known = {"bootstrap": self.broker.tls_address, "client": login(self.broker), **place}
+        return KafkaRunner(flow=note, **known | options)
+
+
+@pytest.fixture
+async def shop(broker: KafkaBroker, topics: Topics) -> Shop:
+    found = Shop(broker, await topics.new(1), await topics.new(1))
+    await topics.fill(found.source, b"1")
+    return found
+
+
+async def test_a_wrong_password_is_named(shop: Shop) -> None:
+    with pytest.raises(ConfigError, match="rejected the login"):
+        async with shop.runner(client=login(shop.broker, "wrong")):
+            pass
+
+
+async def test_the_commands_log_in_with_a_file_of_settings(shop: Shop, tmp_path: Path) -> None:
+    settings = tmp_path / "login.toml"
+    settings.write_text("".join(f'{n} = "{text}"\n' for n, text in login(shop.broker).items()))
+    place = ["--kafka", shop.broker.tls_address, "--topic=any", "--group=g", "--dlq=any"]
+    for command in (["dlq", "list"], ["consume", f"{Path(__file__).parent}/member.py:double"]):
+        process = await started(*command, *place, f"--kafka-client={settings}")
+        assert b"no topic 'any', or none that the user may" in (await process.communicate())[1]
+
+
+@pytest.mark.parametrize(
+    ("missing", "text"),
+    [
+        ("create", r"\.retry.*needs Create"),
+        ("group", "needs Read on the group 'topic-"),
+        ("id", r"needs Write on the transactional id 'topic-\w+\.topic-.*\.0'"),
+    ],
+)
+async def test_an_acl_without_which_a_runner_cannot_start_is_named(
+    shop: Shop, topics: Topics, missing: str, text: str
+) -> None:
+    await grant(topics, *shop.without(missing))
+    with pytest.raises(ConfigError, match=text):
+        async with shop.runner(guarantee="exactly-once"):
+            pass
+
+
+@pytest.mark.parametrize(
+    ("missing", "guarantee"),
+    [("source", "at-least-once"), ("output", "at-least-once"), ("output", "exactly-once")],
+)
+async def test_a_runner_names_a_missing_acl_and_continues_once_it_is_granted(
+    shop: Shop, topics: Topics, missing: str, guarantee: str
+) -> None:
+    await grant(topics, ("Write", "topic", "other"), *shop.without(missing))
+    operation, _, name = shop.acls[missing]
+    async with shop.runner(guarantee=guarantee) as found:
+        needed = f"needs {operation} on the topic {name!r}"
+        await until(lambda: needed in str(found.why_not_ready), within_s=60.0)
+        await grant(topics, shop.acls[missing])
+        await until(lambda: found.counts["done"] and found.ready, within_s=60.0)
+    assert shop.ran == [1]
+    assert [record.value for record in await topics.read(shop.output)] == [b"1"]
