@@ -56,6 +56,7 @@ class Session:
         self.last_read = clock()  # when one has last succeeded, with or without messages
         self.last_message = clock()
         self.lost = 0  # messages that the broker has deleted before the group had processed them
+        self.is_blocked = False  # the source keeps results that the broker has refused
         self.pauses_until = 0.0  # so long the source expects no progress, as in a rebalance
         self._problems: dict[Hashable, str] = {"read": "connecting to the broker"}
         self._server = server
@@ -140,7 +141,7 @@ class Session:
     def is_starved(self) -> bool:
         """Whether there is nothing to do here, though messages wait at the broker."""
         is_idle = not (self._running or self.outbox or self.intake.under_way)
-        return bool(self.source.lag) and is_idle
+        return bool(self.source.lag) and is_idle and not self.is_blocked
 
     # --- what a source reports ---
 

@@ -302,6 +302,7 @@ class KafkaSource:
         consumer = self._clients.consumer
         if self._unopened:
             await self._open_partitions()
+        session.is_blocked = any(each.is_blocked for each in self._partitions.values())
         self._results.retry_held(tuple(self._partitions.values()), clock())
         full = self._full(session)
         if full:  # a poll would wait for the others
@@ -395,26 +396,44 @@ class KafkaSource:
         return messages
 
     async def _measure_lag(self, session: Session) -> None:
-        from aiokafka.errors import IllegalStateError  # noqa: PLC0415  # an extra, which is there
+        from aiokafka.errors import (  # noqa: PLC0415  # an extra, which is there
+            IllegalStateError,
+            UnknownTopicOrPartitionError,
+        )
 
         consumer = self._clients.consumer
         partitions = [each for each in self._partitions if each in consumer.assignment()]
-        source = self._topics.source
-        async with asyncio.timeout(ASK_S):
-            has_topic = await self._clients.has_topic(source)
-            self._note_answer()
-            session.note_problem("topic", None if has_topic else f"Kafka has {no_topic(source)}")
-            if not has_topic:
-                return
-            try:
+        try:
+            async with asyncio.timeout(ASK_S):
                 ends = await consumer.end_offsets(partitions) if partitions else {}
                 begun = {each: await consumer.position(each) for each in partitions}
-            except IllegalStateError:  # some have just gone to another member
+        except IllegalStateError:  # some have just gone to another member
+            return
+        except (UnknownTopicOrPartitionError, *self.away):
+            if await self._is_topic_missing():
                 return
+            raise
+        if any(each.topic == self._topics.source for each in partitions):
+            self._note_answer()
+            session.note_problem("topic", None)
+        else:
+            await self._is_topic_missing()
         lag = sum(max(0, ends[each] - begun[each]) for each in partitions)
         for each, state in self._partitions.items():
             lag += len(state.buffer) + session.intake.count(each)
         self.lag = lag
+
+    async def _is_topic_missing(self) -> bool:
+        """Ask for the source topic, and report if it has gone. False if no broker responds."""
+        source = self._topics.source
+        try:
+            async with asyncio.timeout(REFUSAL_S):
+                is_missing = not await self._clients.has_topic(source)
+        except Exception:  # noqa: BLE001  # aiokafka raises errors of many kinds
+            return False
+        self._note_answer()
+        self._session.note_problem("topic", f"Kafka has {no_topic(source)}" if is_missing else None)
+        return is_missing
 
     async def begin_again(self, message: Message) -> bool:
         """See `Source`. The attempt is committed with the next offsets."""

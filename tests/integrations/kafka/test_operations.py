@@ -152,9 +152,10 @@ async def test_without_a_dlq_a_rejected_result_is_kept_until_its_topic_accepts_i
     monkeypatch.setattr(results, "HOLD_S", 0.5)
     name, output = await topics.new(1), await topics.new(1, {"max.message.bytes": "500"})
     await write(topics, name, (b"a", b"1"), (b"a", b"900"), (b"a", b"2"))
-    async with runner(topics, name, output=output, guarantee=guarantee):
+    async with runner(topics, name, output=output, guarantee=guarantee) as found:
         await until(lambda: caplog.text.count("the partition waits") > 1, within_s=60.0)
         assert await topics.committed(name, name) <= 1
+        await until(lambda: found._session.is_blocked)  # so it does not count as stuck
         await configure(topics, output, {"max.message.bytes": "5000"})
         await write(topics, name, (b"a", b"3"))
         await topics.until_committed(name, name, 4)
