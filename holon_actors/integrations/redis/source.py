@@ -189,7 +189,8 @@ class RedisSource:
         room = 2 * slots - len(self._held)
         if self._settings.runs_once:  # a crash would make dead letters of entries that only wait
             return min(room, slots - intake.under_way - intake.count(self._settings.stream))
-        return room
+        # Results that are being written make room soon, and one large read is cheaper than two.
+        return 0 if session.outbox and not intake.under_way else room
 
     async def _accept(self, found: Sequence[Entry]) -> list[Message]:
         """Return the messages of entries, without those that a failover has brought back."""
