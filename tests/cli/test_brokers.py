@@ -5,6 +5,7 @@ from dataclasses import replace
 import click
 import pytest
 
+from holon_actors import flow
 from holon_actors.cli.commands import consume
 from holon_actors.cli.options import brokers
 
@@ -34,11 +35,43 @@ def test_the_topic_or_stream_selects_one_of_the_servers_in_the_environment(monke
         ((f"--kafka={KAFKA}", "--stream=s"), "--redis and --stream"),
         ((f"--kafka={KAFKA}", "--topic=t", "--stream=s"), "either"),
         ((f"--redis={REDIS}", "--stream=s", "--exactly-once"), "--exactly-once is for Kafka"),
+        ((f"--kafka={KAFKA}", "--topic=t", "--min-idle=30s"), "--min-idle is for Redis"),
+        ((f"--kafka={KAFKA}", "--topic=t", "--dlq-maxlen=5"), "--dlq-maxlen is for Redis"),
     ],
 )
 def test_options_of_different_brokers_do_not_mix(args, says):
     with pytest.raises(click.UsageError, match=says):
         source(*args)
+
+
+def consumed(monkeypatch, *args):
+    """Return the consumer and the serving options that the command would run."""
+    found = []
+    monkeypatch.setattr(consume, "flow_to_call", lambda _target: flow(lambda x: x, name="same"))
+    monkeypatch.setattr(consume, "serve", lambda make, options, _: found.extend([make(), options]))
+    words = ["flows.py", "--group=g", f"--redis={REDIS}", "--stream=s", *args]
+    consume.command.main(words, standalone_mode=False)
+    return found
+
+
+def test_the_length_limits_reach_the_redis_consumer_and_need_their_streams(monkeypatch):
+    limits = "--output=o", "--output-maxlen=7", "--dlq=d", "--dlq-maxlen=3"
+    streams = consumed(monkeypatch, *limits)[0]._streams
+    assert (streams.output_maxlen, streams.letters_maxlen) == (7, 3)
+    with pytest.raises(click.UsageError, match="--dlq-maxlen requires --dlq"):
+        consumed(monkeypatch, "--dlq-maxlen=3")
+
+
+@pytest.mark.parametrize(
+    ("args", "seconds"),
+    [
+        (("--flow-timeout=1s",), 30.0),
+        (("--flow-timeout=2m",), 125.0),
+        (("--flow-timeout=2m", "--drain-timeout=30s"), 30.0),
+    ],
+)
+def test_the_drain_covers_the_flow_timeout_unless_it_is_given(monkeypatch, args, seconds):
+    assert consumed(monkeypatch, *args)[1].drain_timeout == seconds
 
 
 def test_a_third_broker_is_one_more_entry(monkeypatch):

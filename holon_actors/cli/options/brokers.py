@@ -211,7 +211,7 @@ def source_of(options: Mapping[str, Any]) -> Source:
     origin_of = click.get_current_context().get_parameter_source
     for other in BROKERS:
         for flag in other.own_flags:
-            if other is not broker and origin_of(flag) is ParameterSource.COMMANDLINE:
+            if other is not broker and origin_of(flag) not in (None, ParameterSource.DEFAULT):
                 raise click.UsageError(f"--{flag.replace('_', '-')} is for {other.title} only")
 
     return Source(

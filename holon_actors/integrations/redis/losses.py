@@ -2,26 +2,26 @@
 
 Redis skips removed entries without a sign. From version 7 on it counts the entries that were added
 to a stream and those that a group has read. The difference, less the unread entries that exist, is
-the loss. The next read resets that evidence, so the check comes before a read.
+the loss. The next read resets that evidence, so the check comes before a read. The only member of a
+group can also tell afterwards: the counter has grown by more than it has read.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.refusals import Naming, is_temporary
 
 __all__ = ["LossCheck"]
 
-CHECK_S = 0.05  # between two checks, unless trimming is near; shorter: fewer entries a second
+CHECK_S = 0.1  # between two checks, unless trimming is near; shorter: fewer entries a second
 REFUSED_S = 60.0  # before a check that Redis has refused is tried again
 
 # For the group ARGV[1]. ARGV[2] is the last deleted id that the caller knows of. A loss is added to
-# the group's read counter, so that one member reports it, once. Returns the loss (-1: some), the
-# unread entries (-1: unknown), whether trimming is near, and four ids.
+# the group's read counter, so that one member reports it, once. Returns the fields of `_State`.
 _CHECK = """
 local function map(list)
   local found = {}
@@ -43,11 +43,11 @@ local added, length, read = stream['entries-added'], stream.length, group['entri
 local last, newest = group['last-delivered-id'], stream['last-generated-id']
 local first = length > 0 and stream['first-entry'][1] or ''
 local deleted = stream['max-deleted-entry-id'] or ''
-if not added then return {0, -1, 0, last, first, newest, deleted} end
-if last == newest then return {0, 0, 0, last, first, newest, deleted} end
-if not read and last == '0-0' then read = 0 end
+if added and not read and last == '0-0' then read = 0 end
 local lost = 0
-if read and (length == 0 or order(last) < order(first)) then
+if not added or last == newest then
+  lost = 0
+elseif read and (length == 0 or order(last) < order(first)) then
   lost = math.max(0, added - read - length)
 elseif deleted ~= ARGV[2] and order(deleted) > order(last) then
   if read and added - read <= 1000 then
@@ -60,12 +60,34 @@ if lost > 0 then
   read = read + lost
   redis.call('XGROUP', 'SETID', KEYS[1], ARGV[1], last, 'ENTRIESREAD', string.format('%d', read))
 end
-local unread = read and added - read or -1
-local near = added > length and 2 * unread >= length
-return {lost, unread, near and 1 or 0, last, first, newest, deleted}
+return {lost, added or -1, read or -1, length, group.consumers, last, first, newest, deleted}
 """
 
 _logger = logging.getLogger("holon_actors")
+
+
+class _State(NamedTuple):
+    """A stream and its group. A number is -1 if Redis does not know it."""
+
+    lost: int  # unread entries that were removed since any member's last check
+    added: int
+    read: int  # or lost
+    length: int
+    consumers: int
+    last: bytes  # the last id that was delivered
+    first: bytes  # empty if the stream is
+    newest: bytes
+    deleted: bytes  # the largest id that XDEL has removed
+
+    @property
+    def removed(self) -> int:
+        return self.added - self.length
+
+    @property
+    def unread(self) -> int | None:
+        if self.last == self.newest:
+            return 0
+        return None if self.read < 0 else self.added - self.read
 
 
 class LossCheck:
@@ -74,24 +96,27 @@ class LossCheck:
     def __init__(
         self, client: Any, stream: str, group: str, report: Callable[[int, str], None]
     ) -> None:
-        self.unread: int | None = None  # at the last check
         self._client = client
         self._stream = stream
         self._group = group
         self._report = report
         self._check_at = 0.0
-        self._deleted = b""
-        self._newest: bytes | None = None  # the stream's last id, at the last check
+        self._state: _State | None = None  # at the last check
+        self._read_count = 0  # since then, by this consumer
         self._position = b"0-0"  # the last id that the group is known to have read
         self._was_refused = False
+
+    @property
+    def unread(self) -> int:
+        """The number of entries that were last known to be unread."""
+        return max(0, ((self._state and self._state.unread) or 0) - self._read_count)
 
     def note_read(self, first: bytes, last: bytes, count: int) -> None:
         """Take in the ids of new entries that this consumer has read."""
         if _order(first) <= _order(self._position):
             self._report_rollback(f"the group's position went back from {self._position.decode()}")
         self._position = last
-        if self.unread is not None:
-            self.unread = max(0, self.unread - count)
+        self._read_count += count
 
     def _report_rollback(self, what: str) -> None:
         self._report(0, f"{what}: Redis lost recent writes, as in a failover, or an id was reset")
@@ -100,9 +125,10 @@ class LossCheck:
         """Report what was lost since the last check."""
         if now < self._check_at:
             return
+        deleted = b"" if self._state is None else self._state.deleted
         try:
             with Naming("EVAL", self._stream):
-                found = await self._client.eval(_CHECK, 1, self._stream, self._group, self._deleted)
+                found = await self._client.eval(_CHECK, 1, self._stream, self._group, deleted)
         except BrokerRefused as refused:  # the consumer works without this check
             if is_temporary(refused):
                 return
@@ -113,39 +139,53 @@ class LossCheck:
         self._check_at = now + CHECK_S
         if not found:
             return
-        lost, unread, is_near, last, first, newest, self._deleted = found
-        self.unread = None if unread < 0 else unread
-        if is_near:
+        state = _State(*found)
+        self._take_in(state)
+        if state.removed > 0 and state.unread and 2 * state.unread >= state.length:
             self._check_at = now
-        if not self._deleted:  # Redis 6.2
-            lost = -1 if self._has_gap(last, first, newest) else 0
-        if _order(last) < _order(self._position):
-            self._report_rollback(f"the group's position went back from {self._position.decode()}")
-        elif self._newest is not None and _order(newest) < _order(self._newest):
-            self._report_rollback(f"the stream's last id went back from {self._newest.decode()}")
-        self._position, self._newest = last, newest
+
+    def _take_in(self, state: _State) -> None:
+        before, lost = self._state, state.lost
+        if state.added < 0:  # Redis 6.2
+            lost = -1 if self._has_gap(state) else 0
+        elif before is not None and lost >= 0:
+            lost += _skipped(before, state, self._read_count)
         if lost:
             amount = f"{lost} entries" if lost > 0 else "entries"
-            what = f"{amount} after {last.decode()} were trimmed or deleted before they were read"
+            place = (before or state).last
+            what = f"{amount} after {place.decode()} were trimmed or deleted before they were read"
             self._report(max(0, lost), what)
+        if _order(state.last) < _order(self._position):
+            self._report_rollback(f"the group's position went back from {self._position.decode()}")
+        elif before is not None and _order(state.newest) < _order(before.newest):
+            self._report_rollback(f"the stream's last id went back from {before.newest.decode()}")
+        self._state, self._position, self._read_count = state, state.last, 0
 
-    def _has_gap(self, last: bytes, first: bytes, newest: bytes) -> bool:
+    def _has_gap(self, state: _State) -> bool:
         """Return whether ids alone prove a loss: an id that was once the newest is behind the last
         delivered one, and before the first one that is left.
         """
-        known = self._newest
-        if not first:
-            return newest != known and _order(last) < _order(newest)
-        if known is not None:
-            return _order(last) < _order(known) < _order(first)
-        if (0, 0) < _order(last) < _order(first):
+        last, known = _order(state.last), self._state and self._state.newest
+        if not state.first:
+            return state.newest != known and (0, 0) < last < _order(state.newest)
+        if known:
+            return last < _order(known) < _order(state.first)
+        if (0, 0) < last < _order(state.first):
             _logger.warning(
                 "stream %s: entries between %s and %s may have been trimmed before they were read",
                 self._stream,
-                last.decode(),
-                first.decode(),
+                state.last.decode(),
+                state.first.decode(),
             )
         return False
+
+
+def _skipped(before: _State, after: _State, read_count: int) -> int:
+    """Return how many entries the reads between two checks have skipped, if one member made all."""
+    if max(before.consumers, after.consumers) > 1 or min(before.read, after.read) < 0:
+        return 0
+    skipped = after.read - after.lost - before.read - read_count
+    return max(0, min(skipped, after.removed - before.removed))
 
 
 def _order(entry_id: bytes) -> tuple[int, int]:

@@ -320,9 +320,9 @@ class RedisSource:
         """Report a stream or group that has vanished. The next read creates it again."""
         settings, missing = self._settings, await self._reader.missing_groups()
         if not self._is_group_missing:
-            unread = self._losses.unread if settings.stream in missing else None
+            unread = self._losses.unread if settings.stream in missing else 0
             self._note_lost(
-                unread or 0,
+                unread,
                 f"the group {settings.group} of {' and '.join(missing) or settings.stream} has "
                 "vanished (deleted, evicted, or lost in a restart or failover); it is created "
                 "again, and starts at the first entry",
@@ -413,7 +413,8 @@ class RedisSource:
     async def flush(self) -> None:
         """See `Source`. What is done is acknowledged already."""
         await end_tasks(self._keeping)
-        if gone := await self._reader.missing(self._keys()):  # a renewal hides that from others
+        # A renewal removes a trimmed entry from the pending ones, so no other member would see it.
+        if not self._is_flushed and (gone := await self._reader.missing(self._keys())):
             await self._reader.acknowledge(gone)
             what = f"{len(gone)} entries were trimmed before the flow processed them"
             self._note_lost(len(gone), what)
@@ -436,7 +437,7 @@ class RedisSource:
                 if not self._member.is_named:
                     await self._reader.remove_consumer(self._member.name)
         except Exception as error:  # noqa: BLE001  # the name of a consumer stays behind, at worst
-            _logger.info("%s: the consumer could not leave its group: %r", self.name, error)
+            _logger.info("%s: the consumer could not leave its group: %s", self.name, error)
         await disconnect(self._client)
 
 

@@ -14,6 +14,7 @@ import pytest
 from holon_actors import ConfigError, flow
 from holon_actors.integrations.redis import RedisDeadLetters, RedisStreamConsumer
 from holon_actors.integrations.redis.connection import connect, disconnect
+from holon_actors.integrations.redis.stream import Entry, GroupReader
 from tests.support.services.redis import RedisServer
 from tests.support.services.redis_groups import RedisCluster, RedisWithSentinel
 from tests.support.waiting import until
@@ -241,6 +242,22 @@ async def test_entries_that_are_trimmed_before_they_are_read_are_counted_once(
         await until(lambda: later.counts["done"])
     assert (consumer.lost, later.lost) == (count, 0)
     assert "trimmed or deleted before they were read" in caplog.text
+
+
+async def test_the_only_member_counts_a_trim_that_comes_between_a_check_and_a_read(
+    start_redis: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server, read_new = start_redis(), GroupReader.read_new
+
+    async def trim_first(self: GroupReader, count: int, wait_ms: int) -> list[Entry]:
+        server.command("XTRIM", "in", "MAXLEN", 3)
+        return await read_new(self, count, wait_ms)
+
+    monkeypatch.setattr(GroupReader, "read_new", trim_first)
+    add(server, range(10))
+    async with Shop(is_open=True).consumer(server.url) as consumer:
+        await until(lambda: consumer.lost and consumer.counts["done"] == 3)
+    assert consumer.lost == 7
 
 
 async def test_entries_that_are_deleted_before_they_are_read_are_counted(
