@@ -48,7 +48,7 @@ def test_an_outage_shows_as_silence_and_is_no_reason_to_begin_anew(
             errors.extend([ValueError("a bug")] * (sessions - 1))
             await asyncio.sleep(90.0)
             assert 180.0 <= silent_s(consumer) <= 181.0
-            assert consumer.ready
+            assert "unreachable" in str(consumer.why_not_ready)
             assert broker.sessions == sessions
             broker.is_full = False
             await until(lambda: broker.settled)

@@ -14,8 +14,9 @@ from typing import Any, NamedTuple
 
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.refusals import Naming, is_temporary
+from holon_actors.integrations.redis.scripts import SERVER_INFO
 
-__all__ = ["LossCheck"]
+__all__ = ["LossCheck", "warn_of_eviction"]
 
 CHECK_S = 0.1  # between two checks, unless trimming is near; shorter: fewer entries a second
 REFUSED_S = 60.0  # before a check that Redis has refused is tried again
@@ -178,6 +179,25 @@ class LossCheck:
                 state.first.decode(),
             )
         return False
+
+
+async def warn_of_eviction(client: Any, stream: str) -> None:
+    """Log if the server of a stream may evict it. A stream has no expiry, so few policies do."""
+    try:
+        with Naming("EVAL", stream):
+            text = await client.eval(SERVER_INFO, 1, stream)
+    except BrokerRefused:
+        return
+    lines = text.decode(errors="replace").splitlines() if isinstance(text, bytes) else []
+    info = dict(line.split(":", 1) for line in lines if ":" in line)
+    policy = info.get("maxmemory_policy", "")
+    if policy.startswith("allkeys") and info.get("maxmemory") != "0":
+        _logger.warning(
+            "stream %s: Redis has maxmemory-policy %s: when it is full, it may evict the whole "
+            "stream. Use a server with the policy noeviction",
+            stream,
+            policy,
+        )
 
 
 def _skipped(before: _State, after: _State, read_count: int) -> int:

@@ -18,7 +18,7 @@ from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
 from holon_actors.integrations.redis.connection import refusal as denial
 from holon_actors.integrations.redis.letters import letter_fields, original_fields
-from holon_actors.integrations.redis.losses import LossCheck
+from holon_actors.integrations.redis.losses import LossCheck, warn_of_eviction
 from holon_actors.integrations.redis.membership import (
     Membership,
     claimable,
@@ -75,6 +75,7 @@ class RedisSource:
         self.away = error_kinds()
         self.lag: int | None = None
         self.last_answer: float | None = None
+        self._failures: tuple[type[Exception], ...] = (BrokerRefused, *self.away)
         self._connect = connect
         self._client = client = connect()
         self._settings = settings
@@ -108,8 +109,9 @@ class RedisSource:
             await self._reader.create_groups()
             await self._reader.check_commands()
             await self._check_targets()
+            await warn_of_eviction(self._client, self._settings.stream)
             await self._release_own(self._member.attempted)
-        except (BrokerRefused, *self.away) as error:
+        except self._failures as error:
             if isinstance(error, BrokerRefused) and not is_temporary(error):
                 raise ConfigError(f"{self.name}: {error}") from error
             if (denied := denial(error)) is not None:
@@ -148,7 +150,7 @@ class RedisSource:
                 await self._reader.create_groups()
                 self._is_group_missing = False
             return await self._accept(await self._read(session))
-        except (BrokerRefused, *self.away) as error:
+        except self._failures as error:
             if not (isinstance(error, BrokerRefused) and is_group_missing(error)):
                 self._has_failed = True
                 raise
@@ -261,7 +263,7 @@ class RedisSource:
         """Remove the names of ended consumers from the group, once they have no entries."""
         for name in {each.consumer for each in idle} - {self._member.name}:
             if is_generated(name):
-                with suppress(BrokerRefused, *self.away):  # the name stays behind, at worst
+                with suppress(*self._failures):  # the name stays behind, at worst
                     await self._reader.remove_consumer(name)
 
     async def _release_unreceived(self) -> None:

@@ -78,7 +78,8 @@ async def test_a_failover_of_sentinel_runs_no_entry_twice(
         else:
             sentinel.kill_primary()
         shop.gate.set()
-        await until(lambda: len(set(results(sentinel.replica))) == 30 + is_planned, within_s=120.0)
+        await until(lambda: consumer.counts["done"] == 30 + is_planned, within_s=120.0)
+        await until(lambda: len(set(results(sentinel.replica))) == 30 + is_planned)
         await until(lambda: consumer.ready)
     assert shop.ran == dict.fromkeys(range(30 + is_planned), 1)
     assert consumer.counts["dead"] == 0
@@ -329,6 +330,15 @@ async def test_a_group_that_vanishes_is_reported_and_flows_in_flight_finish(
     assert "has vanished" in caplog.text
 
 
+@pytest.mark.parametrize(("policy", "warns"), [("allkeys-lru", True), ("volatile-lru", False)])
+async def test_a_policy_that_can_evict_the_stream_is_logged(
+    start_redis: Start, caplog: pytest.LogCaptureFixture, policy: str, warns: bool
+) -> None:
+    server = start_redis("--maxmemory", "100mb", "--maxmemory-policy", policy)
+    async with Shop().consumer(server.url):
+        assert (f"maxmemory-policy {policy}" in caplog.text) == warns
+
+
 # --- access control ---
 
 
@@ -337,12 +347,13 @@ def login(server: RedisServer, rules: str) -> str:
     return server.url.replace("redis://", "redis://shop:secret@")
 
 
+@pytest.mark.parametrize("commands", [f"{COMMANDS} +xdel", "+@stream +eval +exists"])
 @VERSIONS
 async def test_the_permissions_of_the_manual_are_enough(
-    start_redis: Start, caplog: pytest.LogCaptureFixture, version: str | None
+    start_redis: Start, caplog: pytest.LogCaptureFixture, version: str | None, commands: str
 ) -> None:
     server = start_redis(version=version)
-    url = login(server, f"~in ~{{in}}.g.retry ~out ~dead {COMMANDS} +xdel")
+    url = login(server, f"~in ~{{in}}.g.retry ~out ~dead {commands}")
     add(server, range(2))
     server.command("XADD", "in", "*", "data", "{")
     async with Shop(is_open=True).consumer(url, dlq_maxlen=10) as consumer:
