@@ -73,7 +73,7 @@ class _ToPrimary(AbstractConnection):
             facts = dict(zip(facts[::2], facts[1::2], strict=True))
         if facts.get(b"role") == b"replica":
             await self.disconnect(nowait=True)
-            await self.connect()
+            await self.connect()  # type: ignore[no-untyped-call]
 
 
 class _Tcp(_ToPrimary, Connection):
@@ -95,6 +95,16 @@ class _BySentinel(_Tcp):
         super().__init__(**options)
         self._watcher = owner.watcher
         owner.connections.add(self)
+
+    async def connect(self) -> None:
+        """Connect, and start over if the primary changes meanwhile: redis-py 5 would not."""
+        while True:
+            try:
+                return await super().connect()  # type: ignore[no-untyped-call,no-any-return]
+            except (exceptions.ConnectionError, exceptions.TimeoutError):
+                if self._watcher.current in (None, (self.host, self.port)):
+                    raise
+                await self.disconnect(nowait=True)
 
     async def _connect(self) -> None:
         self.host, self.port = await self._watcher.address()
@@ -132,7 +142,12 @@ class _SentinelClient(_Client):
     def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
         login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
         others_min = options.pop("min_other_sentinels", 0)
-        own = {"db": 0, "decode_responses": True, "max_connections": 2, "protocol": 2}
+        own: dict[str, Any] = {
+            "db": 0,
+            "decode_responses": True,
+            "max_connections": 2,
+            "protocol": 2,
+        }
         own |= {**login, "retry": Retry(NoBackoff(), 0)}
         kind = SSLConnection if url.uses_tls else Connection
         sentinels = [
@@ -141,8 +156,8 @@ class _SentinelClient(_Client):
         ]
         self.connections: weakref.WeakSet[_BySentinel] = weakref.WeakSet()
         self.watcher = PrimaryWatcher(url.primary, sentinels, others_min, self._abort_all)
-        kind = _TlsBySentinel if url.uses_tls else _BySentinel
-        super().__init__(connection_pool=_pool(kind, {**options, "owner": self}))
+        pool = _pool(_TlsBySentinel if url.uses_tls else _BySentinel, {**options, "owner": self})
+        super().__init__(connection_pool=pool)
         self.auto_close_connection_pool = True
 
     def _abort_all(self) -> None:
@@ -190,7 +205,7 @@ class ClusterClient(RedisCluster):
             self._restore_addresses()
             raise _of_discovery(error) from error
 
-    async def publish(self, channel: Any, message: Any, **options: Any) -> Any:  # type: ignore[override]
+    async def publish(self, channel: Any, message: Any, **options: Any) -> Any:
         if hasattr(RedisCluster, "publish"):
             return await super().publish(channel, message, **options)
         await self.initialize()  # redis-py before 7

@@ -52,13 +52,14 @@ async def disconnect(client: Redis) -> None:
     await client.aclose()
 
 
-def subscription(client: Redis, channel: str, failures: int) -> AbstractAsyncContextManager[PubSub]:
+def subscription(client: Any, channel: str, failures: int) -> AbstractAsyncContextManager[PubSub]:
     """Return a connection for a subscription. In a cluster, each failure leads to another node."""
     from holon_actors.integrations.redis import clients  # noqa: PLC0415  # needs the extra
 
     if isinstance(client, clients.ClusterClient):
         return client.subscription(channel, failures)
-    return client.pubsub()
+    found: PubSub = client.pubsub()
+    return found
 
 
 def socket_timeout_s(client: Any) -> float | None:

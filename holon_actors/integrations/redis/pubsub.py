@@ -111,9 +111,9 @@ class RedisPubSub(ClosedByBlock):
         """
         limit_s = socket_timeout_s(self._client) or math.inf
         await found.subscribe(channel)
-        assert found.connection is not None
+        connection: Any = found.connection
         connects = _Connects()
-        found.connection.register_connect_callback(connects.note)  # type: ignore[no-untyped-call]
+        connection.register_connect_callback(connects.note)
         silent_s = 0.0  # counted in reads, so that a blocked event loop is not taken for silence
         while actor.is_alive:
             message = await found.get_message(timeout=READ_S)

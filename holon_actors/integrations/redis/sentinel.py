@@ -97,12 +97,8 @@ class PrimaryWatcher:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    def _is_wanted(self) -> bool:
-        """Return False once closed: redis-py can swallow a cancellation."""
-        return asyncio.current_task() in self._tasks
-
     async def _watch(self, number: int) -> None:
-        while self._is_wanted():
+        while True:
             try:
                 await self._listen(number)
             except Exception as error:  # noqa: BLE001  # `address` reports it
@@ -113,8 +109,10 @@ class PrimaryWatcher:
         sentinel = self._sentinels[number]
         async with sentinel.pubsub() as events:
             await events.subscribe(*_EVENTS)
-            while self._is_wanted():
-                self._note(number, await self._ask(sentinel))
+            is_first = True
+            while True:
+                self._note(number, await self._ask(sentinel, is_first=is_first))
+                is_first = False
                 with contextlib.suppress(exceptions.NoPermissionError):  # polling still works
                     message = await events.get_message(timeout=POLL_S)
                     while message is not None and message["type"] != "message":
@@ -126,12 +124,15 @@ class PrimaryWatcher:
         if words[:2] != ["master", self._name]:
             return
         if event == _BEGINS and self.current == (words[2], int(words[3])):
-            self._paused_until = asyncio.get_running_loop().time() + PAUSE_MAX_S
+            self._pause()
         elif event in _ABORTS:
             self._paused_until = 0.0
             self._notify()
 
-    async def _ask(self, sentinel: Any) -> tuple[int, Address]:
+    def _pause(self) -> None:
+        self._paused_until = asyncio.get_running_loop().time() + PAUSE_MAX_S
+
+    async def _ask(self, sentinel: Any, *, is_first: bool) -> tuple[int, Address]:
         state = (await sentinel.sentinel_masters()).get(self._name)
         if state is None:
             raise exceptions.ConnectionError("Sentinel does not know this name")
@@ -141,6 +142,8 @@ class PrimaryWatcher:
         if "failover_in_progress" in state["flags"]:
             # The state has the new epoch with the old address until all replicas have moved.
             host, port = await sentinel.sentinel_get_master_addr_by_name(self._name)
+            if is_first and (host, int(port)) == (state["ip"], int(state["port"])):
+                self._pause()  # the event came before the subscription
         return int(state["config-epoch"]), (host, int(port))
 
     def _note(self, number: int, answer: tuple[int, Address] | Exception) -> None:

@@ -133,8 +133,8 @@ class ConsulDiscovery:
         while True:
             yield
             await asyncio.sleep(self._ttl_s / KEPT_PER_TTL)
-            if not await self._put(f"check/pass/{check}"):
-                _logger.warning("this node's entry is gone from Consul: registering again")
+            if not await self._put(f"check/pass/{check}", unknown=(404, 500)):  # 500 if it is old
+                _logger.warning("Consul does not know this node's entry: registering again")
                 return
 
     def why_not_announced(self, node: NodeAddress) -> str | None:
@@ -142,13 +142,13 @@ class ConsulDiscovery:
         announcement = self._announcements.get(node.url)
         return None if announcement is None else announcement.problem
 
-    async def _put(self, path: str, **options: Any) -> bool:
+    async def _put(self, path: str, unknown: tuple[int, ...] = (404,), **options: Any) -> bool:
         """Make a request to the agent. Returns False if it does not know what the path names."""
         async with (
             self._client.session(self._headers) as session,
             session.request("PUT", f"/v1/agent/{path}", **options) as response,
         ):
-            if response.status != 404:
+            if response.status not in unknown:
                 self._check_status(response)
             return bool(response.status == 200)
 
