@@ -263,6 +263,7 @@ def make_client(url: RedisUrl) -> Redis:
     }
     if url.kind == "cluster":
         return ClusterClient(url, options)  # type: ignore[return-value]
+    options["retry_on_error"] = [exceptions.ConnectionError]  # or redis-py 5 retries no command
     if url.kind == "sentinel":
         return _SentinelClient(url, options)
     if not url.addresses:

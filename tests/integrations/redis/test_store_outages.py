@@ -10,7 +10,13 @@ import pytest
 from redis.exceptions import OutOfMemoryError
 
 from holon_actors import flow
-from holon_actors.integrations.redis import LockLost, RedisLock, RedisStore, eviction
+from holon_actors.integrations.redis import (
+    LockLost,
+    RedisLock,
+    RedisStore,
+    RedisStreamConsumer,
+    eviction,
+)
 from holon_actors.integrations.redis.connection import connect, disconnect, is_outage, refusal
 from holon_actors.integrations.redis.scripts import BEGIN_KEY, LOCK
 from holon_actors.integrations.store_outages import is_store_outage
@@ -136,6 +142,28 @@ async def test_while_writes_are_rejected_results_are_computed_and_limits_report_
                 await use(1)
             assert is_outage(caught.value)
             assert is_store_outage(caught.value)
+
+
+async def test_an_outage_of_a_flows_store_is_not_charged_to_the_entry(
+    start_redis: Start, redis_url: str, client: Any
+) -> None:
+    server = start_redis("--maxmemory", "1")
+    await client.xadd("limited", {"data": "1"})
+    async with (
+        RedisStore(server.url) as store,
+        RedisStreamConsumer(
+            url=redis_url,
+            stream="limited",
+            group="g",
+            flow=double.rate_limit("9/s", store=store),
+            dlq="limited.dead",
+            max_attempts=1,
+        ) as consumer,
+    ):
+        await until(lambda: server.command("INFO").get("errorstat_OOM", {}).get("count", 0) > 1)
+        server.command("CONFIG SET", "maxmemory", 0)
+        await until(lambda: consumer.counts["done"])
+    assert not await client.exists("limited.dead")
 
 
 async def test_the_owner_of_a_lock_learns_that_redis_has_lost_it(
