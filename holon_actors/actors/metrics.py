@@ -14,6 +14,7 @@ from holon_actors.actors.kernel._meter import BOUNDS_S, HandlerTimes
 from holon_actors.actors.kernel._observed import measure
 from holon_actors.actors.remote.session import Phase
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
+from holon_actors.telemetry.store_losses import read_losses
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
@@ -113,6 +114,7 @@ def _read(system: ActorSystem, readings: Readings) -> None:
     if system._node is not None:
         for conversation in system._node.conversations():
             _read_link(conversation, readings)
+    read_losses(readings)
     for source in system.metric_sources:
         source(readings)
 

@@ -35,7 +35,6 @@ def test_the_topic_or_stream_selects_one_of_the_servers_in_the_environment(monke
         ((f"--kafka={KAFKA}", "--stream=s"), "--redis and --stream"),
         ((f"--kafka={KAFKA}", "--topic=t", "--stream=s"), "either"),
         ((f"--redis={REDIS}", "--stream=s", "--exactly-once"), "--exactly-once is for Kafka"),
-        ((f"--kafka={KAFKA}", "--topic=t", "--min-idle=30s"), "--min-idle is for Redis"),
         ((f"--kafka={KAFKA}", "--topic=t", "--dlq-maxlen=5"), "--dlq-maxlen is for Redis"),
     ],
 )
@@ -85,3 +84,8 @@ def test_a_third_broker_is_one_more_entry(monkeypatch):
     monkeypatch.setattr(brokers, "BROKERS", (*brokers.BROKERS, third))
     command = click.command()(click.argument("target")(brokers.source_options(lambda **_: None)))
     assert source("--queues=here", "--queue=q", command=command) == ("Queues", "here", "q")
+
+
+def test_min_idle_with_kafka_is_still_accepted_and_causes_a_warning(capsys):
+    assert source(f"--kafka={KAFKA}", "--topic=t", "--min-idle=30s").name == "t"
+    assert "--min-idle is for Redis only, and is ignored" in capsys.readouterr().err

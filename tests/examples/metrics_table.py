@@ -16,6 +16,7 @@ from holon_actors.integrations.consuming import metrics as consumers
 from holon_actors.mesh import metrics as mesh
 from holon_actors.runtime import metrics as engine
 from holon_actors.serving import metrics as flows
+from holon_actors.telemetry import store_losses
 from holon_actors.telemetry.metric_values import Metric
 
 __all__ = ["ALL_METRICS", "PAGE", "written"]
@@ -28,6 +29,7 @@ METRICS_BY_PART: dict[str, tuple[Metric, ...]] = {
     "Coordinator metrics": coordinator.METRICS,
     "Raft metrics": raft.METRICS,
     "Consumer metrics": consumers.METRICS,
+    "Store metrics": store_losses.METRICS,
 }
 ALL_METRICS = tuple(metric for part in METRICS_BY_PART.values() for metric in part)
 

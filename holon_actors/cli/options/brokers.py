@@ -212,7 +212,10 @@ def source_of(options: Mapping[str, Any]) -> Source:
     for other in BROKERS:
         for flag in other.own_flags:
             if other is not broker and origin_of(flag) not in (None, ParameterSource.DEFAULT):
-                raise click.UsageError(f"--{flag.replace('_', '-')} is for {other.title} only")
+                text = f"--{flag.replace('_', '-')} is for {other.title} only"
+                if flag != "min_idle":  # which earlier releases have accepted
+                    raise click.UsageError(text)
+                click.echo(f"warning: {text}, and is ignored", err=True)
 
     return Source(
         broker=broker,

@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from holon_actors.integrations.redis.scripts import SERVER_INFO
+from holon_actors.telemetry.store_losses import count_loss
 
 if TYPE_CHECKING:
     from redis.asyncio import Redis
@@ -65,6 +66,7 @@ class EvictionCheck:
                 self._risk,
             )
         if more > 0:
+            count_loss("evicted", more)
             _logger.warning("Redis has evicted %d keys. They may include %s", more, self._risk)
 
 

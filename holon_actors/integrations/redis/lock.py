@@ -16,6 +16,7 @@ from holon_actors.integrations.redis.eviction import LOCKS, eviction_check
 from holon_actors.integrations.redis.freeing import free
 from holon_actors.integrations.redis.scripts import LOCK, RENEW
 from holon_actors.integrations.store_outages import mark_store_outage
+from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.util.wire_names import wire_named
 
@@ -108,6 +109,7 @@ class RedisLock:
                 if is_held:
                     end = loop.call_at(asked_at + ttl_s, self._lose)
                 else:
+                    count_loss("lock")
                     self._lose(_GONE)
         finally:
             end.cancel()
@@ -142,6 +144,7 @@ class RedisLock:
     async def _end_turn(self, *, frees: bool = False) -> None:
         try:
             if frees and not await free(self._client, self._keys[0], self._owner):
+                count_loss("lock")
                 _logger.warning("%s %s", self._keys[0], _GONE)
         finally:
             try:

@@ -22,6 +22,7 @@ from holon_actors.integrations.redis.connection import (
     socket_timeout_s,
     subscription,
 )
+from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.typed_values.served_values import served_json
 
 if TYPE_CHECKING:
@@ -84,6 +85,7 @@ class RedisPubSub(ClosedByBlock):
             nonlocal is_failing
             is_failing = False
             if subscribed.done():
+                count_loss("resubscribed")
                 _logger.warning("channel %s: subscribed again; messages may be lost", channel)
             else:
                 subscribed.set_result(None)

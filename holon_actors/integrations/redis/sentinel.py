@@ -18,6 +18,7 @@ from redis import exceptions
 from redis.asyncio import Redis
 
 from holon_actors.integrations.consuming.ending import end_tasks
+from holon_actors.telemetry.store_losses import count_loss
 
 __all__ = ["PrimaryWatcher"]
 
@@ -153,6 +154,7 @@ class PrimaryWatcher:
             _, latest = max(known, key=lambda each: (each[0], each[1] == self.current))
             before, self.current = self.current, latest
             if before not in (None, latest):
+                count_loss("failover")
                 _logger.warning(
                     "Redis failover: the primary %r is now %s:%d. Writes that had not been "
                     "replicated to it are lost",

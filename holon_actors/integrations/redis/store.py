@@ -29,6 +29,7 @@ from holon_actors.integrations.redis.scripts import (
 )
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.serving import Record
+from holon_actors.telemetry.store_losses import count_loss
 
 __all__ = ["RedisStore"]
 
@@ -242,6 +243,7 @@ def _to_restore(fingerprint: str | None) -> list[Any]:
 
 def _note_outcome(outcome: int) -> None:
     if outcome == _RESTORED:
+        count_loss("idempotency-key")
         _logger.warning(
             "Redis lost the idempotency key of a running call (eviction, failover or restart). "
             "It was written again"

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 from redis.exceptions import OutOfMemoryError
 
-from holon_actors import flow
+from holon_actors import ActorSystem, flow
+from holon_actors.actors.metrics import read_system
 from holon_actors.integrations.redis import (
     LockLost,
     RedisLock,
@@ -21,6 +23,7 @@ from holon_actors.integrations.redis.connection import connect, disconnect, is_o
 from holon_actors.integrations.redis.scripts import BEGIN_KEY, LOCK
 from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Record
+from holon_actors.telemetry import store_losses
 from tests.support.services.redis import RedisServer
 from tests.support.waiting import until
 
@@ -79,6 +82,7 @@ async def test_a_later_change_of_the_policy_and_evictions_are_logged(
     start_redis: Start, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(eviction, "CHECK_S", 0.0)
+    monkeypatch.setattr(store_losses, "_counts", Counter())
     server = start_redis()
     async with RedisStore(server.url) as store:
         await store.begin("first", "print", 10.0, again=False)
@@ -88,6 +92,8 @@ async def test_a_later_change_of_the_policy_and_evictions_are_logged(
         await store.begin("second", "print", 10.0, again=False)
     assert "volatile-lru" in caplog.text
     assert "has evicted 1 keys" in caplog.text
+    async with ActorSystem("shop") as system:
+        assert 'holon_store_losses_total{cause="evicted"} 1' in read_system(system).text()
 
 
 @pytest.mark.parametrize("step", ["renew", "finish"])
