@@ -178,10 +178,11 @@ class Session:
         failed: Callable[[], None] = lambda: None,
     ) -> T:
         """Await something again and again while the broker is away or refuses it."""
+        passing: tuple[type[Exception], ...] = (BrokerRefused, *self.source.away)
         while True:
             try:
                 found = await attempt()
-            except (BrokerRefused, *self.source.away) as error:
+            except passing as error:
                 self.note_problem(subject, log_failure(self.source, error))
                 if isinstance(error, BrokerRefused):  # a new session would be refused, too
                     self.pauses_until = max(self.pauses_until, self._clock() + REFUSED_S)
