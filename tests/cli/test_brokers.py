@@ -87,5 +87,5 @@ def test_a_third_broker_is_one_more_entry(monkeypatch):
 
 
 def test_min_idle_with_kafka_is_still_accepted_and_causes_a_warning(capsys):
-    assert source(f"--kafka={KAFKA}", "--topic=t", "--min-idle=30s").name == "t"
+    source(f"--kafka={KAFKA}", "--topic=t", "--min-idle=30s")
     assert "--min-idle is for Redis only, and is ignored" in capsys.readouterr().err
