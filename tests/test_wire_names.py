@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import re
 from pathlib import Path
 
 import pytest
@@ -31,7 +32,7 @@ def classes():
     found = set()
     for package in (ROOT / "holon_actors", ROOT / "transports" / "holon_transports"):
         for path in package.rglob("*.py"):
-            if any(word in path.read_text() for word in ("wire_named", "message(", "Error)")):
+            if re.search(r"wire_named|message\(|\n *class .*Error\)", path.read_text()):
                 name = ".".join(path.relative_to(package.parent).with_suffix("").parts)
                 values = vars(importlib.import_module(name.removesuffix(".__init__"))).values()
                 found |= {value for value in values if isinstance(value, type)}

@@ -203,7 +203,7 @@ async def test_a_storm_of_failures_escalates_and_the_engine_still_works(until: U
         await until(lambda: any(f.ref.path == "/user/engine" for f in failures))
         assert await execution == 2
         assert await engine.execute(echo, 3) == 3
-    assert engine.stats().leases == ()
+        await until(lambda: engine.stats().leases == ())  # the thread of a failed executor too
 
 
 async def test_a_lease_on_its_way_to_a_failing_executor_is_not_lost() -> None:
