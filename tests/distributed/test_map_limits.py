@@ -229,3 +229,20 @@ def test_a_full_map_holds_back_no_task_before_its_last_result():
     for task in (1, 2, 9, 5):
         feeding.on_part(task, task + 1, feeder.BYTES_AHEAD)
     assert sent == [HoldJob("map", 3), HoldJob("map", 10)]
+
+
+def test_a_job_that_fails_before_its_submitter_wakes_up_is_still_submitted():
+    async def scenario(sim, coordinator):
+        wait = coordinator._contact.wait_changed
+
+        async def late(job):
+            await wait(job)
+            await asyncio.sleep(1.0)
+
+        coordinator._contact.wait_changed = late
+        job = await coordinator.submit(load, 9)
+        assert job.status == "failed"
+        with pytest.raises(ValueError, match="bad row 9"):
+            await job
+
+    run_cluster(scenario, [load])

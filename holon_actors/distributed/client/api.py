@@ -117,7 +117,7 @@ class JobApi:
         except BaseException:
             self._contact.close(job)
             raise
-        if job.ended is not None:
+        if not job.was_opened:  # else it may have failed already, which is for `await job`
             job.check()
         return Job(self._contact, job)
 

@@ -369,7 +369,7 @@ class ClientActor(Actor):
             job.slots = message.slots
         elif not job.is_accepted and not message.is_followed:
             self._contact.send(FollowJob(job.opened.id, PROTOCOL))
-        job.is_accepted = True
+        job.is_accepted = job.was_opened = True
         job.changed.set()
 
     def _follow(self, leader: ActorRef[Any], *, is_new: bool) -> None:
