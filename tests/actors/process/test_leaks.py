@@ -5,6 +5,7 @@ process.
 from __future__ import annotations
 
 import asyncio
+import collections
 import os
 import signal
 import subprocess
@@ -22,15 +23,15 @@ from tests.actors.process.kit import Add, Blocking, Counter, Pid, Starting
 ROOT = Path(__file__).resolve().parents[3]
 
 
-def descriptors() -> list[str]:
-    """Return the open descriptors of this process."""
+def descriptors() -> collections.Counter[str]:
+    """Count the open descriptors of this process. Those of earlier tests may close at any time."""
     found = []
     for entry in Path("/proc/self/fd").iterdir():
         try:
             found.append(str(entry.readlink()).partition(":")[0])
         except OSError:
             continue
-    return sorted(found)
+    return collections.Counter(found)
 
 
 async def test_a_shutdown_leaves_no_process_and_no_descriptor(children: Any) -> None:
@@ -43,7 +44,7 @@ async def test_a_shutdown_leaves_no_process_and_no_descriptor(children: Any) -> 
         assert {child.pid for child in children()} == {*pids}
     assert not any(psutil.pid_exists(pid) for pid in pids)
     assert children() == []
-    assert descriptors() == before
+    assert descriptors() <= before
 
 
 async def test_an_actor_that_ends_takes_its_descriptors_along(system: ActorSystem) -> None:
@@ -56,7 +57,7 @@ async def test_an_actor_that_ends_takes_its_descriptors_along(system: ActorSyste
         ref.stop()
         await ended(system, ref)
         assert not psutil.pid_exists(pid)
-    assert descriptors() == before
+    assert descriptors() <= before
 
 
 async def test_a_shutdown_ends_a_process_that_blocks(children: Any, tmp_path: Path) -> None:
