@@ -206,7 +206,7 @@ class JobApi:
         loop, immediately if you wrap it in `async with contextlib.aclosing(...)`.
 
         If a task fails, an ordered map yields the results before it, and then raises the error.
-        To go on past failures, map `flow.result()`.
+        To continue after failures, map `flow.result()`.
         """
         options = timeout, priority, hash_key, wait_for_workers
         job, check = self._job_of(served, *options, ordered=ordered)

@@ -83,6 +83,6 @@ metadata:
   name: holon-consumer
 spec:
   maxUnavailable: 1
-  unhealthyPodEvictionPolicy: AlwaysAllow # no consumer is ready while the broker is away
+  unhealthyPodEvictionPolicy: AlwaysAllow # no consumer is ready while the broker is unreachable
   selector:
     matchLabels: { app.kubernetes.io/name: holon-consumer }
