@@ -43,6 +43,7 @@ _SIZE = 16
 _DEPTH_MAX = 128
 _INLINE_BYTES_MAX = 256  # longer bytes are replaced by their digest
 _MESSAGE_CHARS = 10_000  # of an exception; fewer than a stored one keeps
+_ARITY = "_digest_arity"  # in a flow
 _DEFAULTS = "_digest_defaults"  # in a flow: the defaults of its parameters
 
 _EXACT = frozenset({type(None), bool, int, str})  # their own content
@@ -63,7 +64,7 @@ def value_digest(value: object) -> bytes:
     return _hash(_packed(_checked("the input", value)))
 
 
-def input_digest(flow: Flow[Any, Any], value: object) -> bytes:
+def input_digest(flow: Flow[Any, Any], value: Any) -> bytes:
     """Return the 16 bytes that identify an input of a flow, however its arguments are passed.
 
     The first parameter and the required ones count by position, the others by name.
@@ -71,6 +72,9 @@ def input_digest(flow: Flow[Any, Any], value: object) -> bytes:
     Raises:
         CodecError: an argument has no stable content; the message names the parameter.
     """
+    is_plain = type(value) is CallArguments and not value.kwargs and len(value.args) == _arity(flow)
+    if is_plain and _EXACT.issuperset(map(type, value.args)):
+        return _hash(_packed(_call([*value.args], {})))
     entry = entry_of(flow)
     parameters = getattr(entry.body, "parameters", None)
     if type(value) is ExternalInput:
@@ -95,6 +99,19 @@ def input_digest(flow: Flow[Any, Any], value: object) -> bytes:
     ]
     more = [_checked(f"parameter '*{parameters.rest}'", item) for item in rest]
     return _hash(_packed(_call([*in_order, *more], dict(sorted(contents.items())))))
+
+
+def _arity(flow: Flow[Any, Any]) -> int:
+    """Return the number of a flow's parameters if all are required and positional, or else -1."""
+    count: int | None = flow.__dict__.get(_ARITY)
+    if count is None:
+        entry = entry_of(flow)
+        found, count = getattr(entry.body, "parameters", None), -1
+        if isinstance(found, Parameters) and found.required == set(found.positional):
+            has_defaults = not found.required.isdisjoint(_parameter_defaults(entry))
+            count = -1 if has_defaults else len(found.positional)
+        flow.__dict__[_ARITY] = count
+    return count
 
 
 def _bound(parameters: Parameters, value: Any) -> tuple[dict[str, Any], tuple[Any, ...]] | None:

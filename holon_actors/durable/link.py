@@ -24,6 +24,7 @@ POLL_S = 0.2  # between two looks at what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method gives up
 _BATCH_WRITES = 1_000
 _BATCH_BYTES = 16 << 20
+_HALVED_MIN = 16  # writes
 _PAGE = 1_000  # rows
 _DRIFT = 1e-3  # by which two clocks may differ, in seconds per second
 
@@ -87,6 +88,7 @@ class StoreLink:
         self._queue: list[_Queued] = []
         self._batch: list[_Queued] = []  # in flight
         self._committer: asyncio.Task[None] | None = None
+        self._last_commit = (0.0, 0.0)  # when it began and ended
         self._last_ordered = 0.0
 
     # --- time and randomness ---
@@ -165,10 +167,10 @@ class StoreLink:
         return queued.applied
 
     async def _commit(self) -> None:
-        task, failed = asyncio.current_task(), 0
+        task, failed, most = asyncio.current_task(), 0, self._first_batch_size()
         try:
-            while batch := self._next_batch():
-                self._batch = batch
+            while batch := self._next_batch(most):
+                self._batch, most = batch, _BATCH_WRITES
                 began = self.local_time()
                 try:
                     await self._commit_batch(batch)
@@ -182,7 +184,8 @@ class StoreLink:
                 else:
                     failed = 0
                     self._note_success("commit")
-                    self.on_commit(self.local_time() - began)
+                    self._last_commit = began, self.local_time()
+                    self.on_commit(self._last_commit[1] - began)
         finally:
             if self._committer is task:
                 for queued in (*self._batch, *self._queue):  # if the task was cancelled
@@ -197,7 +200,18 @@ class StoreLink:
             elif not queued.applied.done():
                 queued.applied.set_exception(error)
 
-    def _next_batch(self) -> list[_Queued]:
+    def _first_batch_size(self) -> int:
+        """Return the most writes for a commit that follows a pause.
+
+        Writers that share every commit all wait at the same time, while the event loop is idle. As
+        two groups, one runs during the commit of the other. That costs a further commit, which
+        pays if they take longer to run than to commit.
+        """
+        (began, ended), waiting = self._last_commit, len(self._queue)
+        is_halved = waiting >= _HALVED_MIN and 0 < ended - began < self.local_time() - ended
+        return min((waiting + 1) // 2, _BATCH_WRITES) if is_halved else _BATCH_WRITES
+
+    def _next_batch(self, most: int) -> list[_Queued]:
         """Take the first writes from the queue. A write that shares a key with an earlier one stays
         for a later batch.
         """
@@ -206,7 +220,7 @@ class StoreLink:
         seen: set[bytes] = set()
         size = 0
         for at, queued in enumerate(self._queue):
-            if len(batch) + len(later) >= _BATCH_WRITES or size >= _BATCH_BYTES:
+            if len(batch) + len(later) >= most or size >= _BATCH_BYTES:
                 later += self._queue[at:]
                 break
             if queued.applied.done():

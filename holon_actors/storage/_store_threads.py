@@ -25,6 +25,8 @@ __all__ = ["FORMAT_SINCE", "TIMEOUT_S", "Connection", "ThreadedStore", "check_fo
 FORMAT_SINCE = "0.2.0"  # the first version of Holon that reads `FORMAT`
 TIMEOUT_S = 10.0  # without progress, after which an operation fails
 _IDLE_S = 60.0
+_LARGE_BATCH = 8  # writes
+_HEAD_START_S = 0.003  # for which the caller of a large commit leaves the GIL to the thread
 _CLOSE_S = 0.5  # the longest wait for a thread to end
 
 
@@ -43,8 +45,11 @@ class Connection(Protocol):
     """
 
     def read(self, ranges: Sequence[Range], counted: Sequence[Range]) -> Snapshot: ...
-    def commit(self, writes: Sequence[Write]) -> Sequence[bool]: ...
     def close(self) -> None: ...
+
+    def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
+        """Commit, and call `on_wait` before waiting for a disk, a server or another process."""
+        ...
 
     def is_usable(self) -> bool:
         """Return False if the connection is known to have broken since its last use."""
@@ -90,7 +95,12 @@ class ThreadedStore:
 
     async def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         """See `Store.commit`."""
-        applied: Sequence[bool] = await self._submit("writer", lambda on: on.commit(writes))
+        is_waiting = threading.Event()
+        future = self._submit("writer", lambda on: on.commit(writes, is_waiting.set))
+        if len(writes) >= _LARGE_BATCH:
+            # Their event loop is busy, and would keep the GIL until it has nothing left to do.
+            is_waiting.wait(_HEAD_START_S)
+        applied: Sequence[bool] = await future
         return applied
 
     def close(self) -> None:

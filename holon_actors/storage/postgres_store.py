@@ -192,24 +192,31 @@ class _Connection:
         counts = [count.stamp for (count,) in places[1 + len(ranges) :]]
         return Snapshot(places[0][0].stamp / 1e6, rows, counts)
 
-    def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
+    def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
         applied: dict[bytes, bool] = {}
         kept = [write.key for write in writes]  # from clears
         for part in _statements(sorted(writes, key=lambda write: write.key)):
-            (flags,) = _cells(self._execute(schema.COMMIT, *_commit_parameters(part, kept)), 0)
+            parameters = _commit_parameters(part, kept)
+            (flags,) = _cells(self._execute(schema.COMMIT, *parameters, on_sent=on_wait), 0)
             for write, flag in zip(part, flags.decode(), strict=True):
                 applied[write.key] = flag == "t"
                 kept += [key for key, _ in write.puts if flag == "t"]
         return [applied[write.key] for write in writes]
 
-    def _execute(self, statement: str, *parameters: bytes, ignored: tuple[str, ...] = ()) -> Any:
+    def _execute(
+        self,
+        statement: str,
+        *parameters: bytes,
+        ignored: tuple[str, ...] = (),
+        on_sent: Callable[[], None] = lambda: None,
+    ) -> Any:
         """Run one transaction, and return its last result, or None after an `ignored` error.
         Parameters and their results are binary.
         """
         ends = time.monotonic() + TIMEOUT_S
         while True:
             try:
-                return self._round_trip(statement, list(parameters))
+                return self._round_trip(statement, list(parameters), on_sent)
             except psycopg.Error as error:
                 failed = _Failed("", str(error))
             except _Failed as error:
@@ -219,7 +226,9 @@ class _Connection:
             if failed.code not in _CONFLICTS or time.monotonic() > ends:
                 raise self._error(failed)
 
-    def _round_trip(self, statement: str, parameters: list[bytes]) -> PGresult:
+    def _round_trip(
+        self, statement: str, parameters: list[bytes], on_sent: Callable[[], None]
+    ) -> PGresult:
         libpq = self._libpq
         if parameters:
             formats = [pq.Format.BINARY] * len(parameters)
@@ -228,6 +237,7 @@ class _Connection:
             libpq.send_query(statement.encode())
         while libpq.flush():
             self._wait(select.POLLIN | select.POLLOUT, TIMEOUT_S)
+        on_sent()
         timeout_s = TIMEOUT_S + sum(map(len, parameters)) / _BYTES_PER_S
         results: list[PGresult] = []
         try:

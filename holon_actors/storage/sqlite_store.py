@@ -209,15 +209,16 @@ class _Connection:
 
     # Writing
 
-    def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
+    def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
         guards = [(at, write.key, write.expected) for at, write in enumerate(writes)]
-        with self._translated(), self._write_lock(TIMEOUT_S):
+        with self._translated(), self._write_lock(TIMEOUT_S, on_wait):
             self._db.execute("BEGIN IMMEDIATE")
             failed = set(map(int, self._query(_FAILED_GUARDS, guards)))
             applied = [write for at, write in enumerate(writes) if at not in failed]
             for start, end in chain.from_iterable(write.clears for write in applied):
                 self._clear(start, end, writes)
             self._apply(applied)
+            on_wait()
             self._db.execute("COMMIT")
         if self._maintain_at is None:
             self._maintain_at = time.monotonic() + _MAINTAIN_S
@@ -245,7 +246,9 @@ class _Connection:
         self._query(_PUT, puts)
 
     @contextmanager
-    def _write_lock(self, timeout_s: float) -> Iterator[None]:
+    def _write_lock(
+        self, timeout_s: float, on_wait: Callable[[], None] = lambda: None
+    ) -> Iterator[None]:
         """Exclude other writers and their checkpoints. Before SQLite 3.51.3, a checkpoint that is
         concurrent with a write can lose commits.
         """
@@ -254,6 +257,7 @@ class _Connection:
             self._lock_fd = os.open(f"{self._path}-lock", os.O_RDONLY | os.O_CREAT, 0o666)
         began = time.monotonic()
         while not _try_lock(self._lock_fd):
+            on_wait()
             waited_s = time.monotonic() - began
             if waited_s > timeout_s or (waited_s > 0.2 and self._is_closing()):
                 raise StoreFailure(

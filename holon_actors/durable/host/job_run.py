@@ -49,9 +49,9 @@ class JobRun:
         self.operations = Operations(self)
         self.permits: dict[Permit, None] = {}  # of compositions
         self.new_steps = 0  # whose tasks have not run yet
+        self.needing_slots = 0  # steps that hold a slot of the engine, or wait for nothing else
         self._flow = flow
         self._program: Program | None = None
-        self._needing_slots = 0
         self._is_scheduled = False
         self._is_gone = False
         # The inbox: the signals that announce new rows, and the read that is in flight.
@@ -120,11 +120,6 @@ class JobRun:
     def note_first_turn(self) -> None:
         """Note that the task of a step runs."""
         self.new_steps -= 1
-        self.wake()
-
-    def note_needs_slot(self, change: int) -> None:
-        """Count a step that holds a slot of the engine, or waits for nothing else."""
-        self._needing_slots += change
         self.wake()
 
     def step_ended(self, step: StepRun) -> None:
@@ -328,8 +323,8 @@ class JobRun:
             self._end = "released"
         else:
             self._set_timer(due)
-        is_blocked = bool(operations.steps) and not self._needing_slots and not self.new_steps
-        load = 0 if is_waiting or is_blocked else max(self._needing_slots, 1)
+        is_blocked = bool(operations.steps) and not self.needing_slots and not self.new_steps
+        load = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
         self.host.account(self, load, is_blocked=is_blocked, is_waiting=is_waiting)
 
     @property
@@ -390,7 +385,7 @@ class JobRun:
         for call, step in operations.steps.items():
             is_unwanted = isinstance(self._end, Ended) and not call.subject.at_most_once
             (step.stop if is_unwanted and step.can_be_cancelled else step.hold_back)()
-        self.host.account(self, self._needing_slots, is_blocked=False, is_waiting=False)
+        self.host.account(self, self.needing_slots, is_blocked=False, is_waiting=False)
         if not operations.creating and all(call.has_lost for call in operations.steps):
             self._close_rows()
 

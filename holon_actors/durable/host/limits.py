@@ -14,7 +14,7 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import pack, unpack
 from holon_actors.storage.store import ABSENT, Row, Write
 
-__all__ = ["Limits", "Slots"]
+__all__ = ["Limits", "Release", "Slots"]
 
 Release = Callable[[], None]
 Spawn = Callable[[Coroutine[Any, Any, None]], object]
@@ -30,11 +30,17 @@ class Slots:
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._arrivals = 0
 
+    def take_free(self) -> Release | None:
+        """Take a slot if one is free, and return the function that frees it."""
+        if not self._free:
+            return None
+        self._free -= 1
+        return self._release
+
     async def acquire(self, priority: int) -> Release:
-        """Take a slot, and return the function that frees it."""
-        if self._free:
-            self._free -= 1
-            return self._release
+        """Wait for a slot, and return the function that frees it."""
+        if (release := self.take_free()) is not None:
+            return release
         future = asyncio.get_running_loop().create_future()
         self._arrivals += 1
         heappush(self._waiting, (-priority, self._arrivals, future))

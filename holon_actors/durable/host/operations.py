@@ -128,7 +128,6 @@ class Operations:
                 detail = f"step {call.name!r} was in flight during {record.crashes} crashes"
                 self._run.pause(Pause("poison", call.name, detail, record))
             elif not self._run.is_ending:
-                self._run.new_steps += 1
                 self.steps[call] = StepRun(self._run, call)
         return True
 

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable import values
+from holon_actors.durable.host.limits import Release
 from holon_actors.durable.replay.calls import Call, Limit, Permit, Step
 from holon_actors.durable.replay.program import pause_for
 from holon_actors.durable.rows.layouts import Record
@@ -46,25 +49,39 @@ class _Interrupted(BaseException):
 
 
 class StepRun:
-    """Runs the step of a call, and tells its job when it has ended."""
+    """Runs the step of a call, and tells its job when it has ended.
+
+    Most steps have no limit of their own and find a free slot. Such a step gets a task only if its
+    function waits.
+    """
 
     def __init__(self, run: JobRun, call: Call) -> None:
         self.call = call
-        self.is_new = True  # its task has not run yet
-        self.needs_slot = False  # it has passed its own limits
         self.has_started = False  # its start is recorded
         self._run = run
         self._step: Step = call.subject
+        self._needs_slot = False  # it has passed its own limits
+        self._release: Release | None = None  # of its slot
+        self._before: Record | None = None  # its record before the start
+        self._waiting: asyncio.Future[Any] | None = None  # for the limits, or for the commit
+        self._task: asyncio.Task[None] | None = None
         self._execution: Execution[Any] | None = None
         self._is_interrupted = False
         self._is_stopped = False
         assert call.context is not None
-        context = call.context.copy()
+        self._context = context = call.context.copy()
         context.run(active_probe.set, None)
         context.run(current_step.set, StepInfo(run.head.id, call.key.text))
         if self._step.flow.meta.requires:
             run.host.report.check_labels(self._step, run.head, run.host.registry.labels)
-        self._task = run.host.spawn(self._perform(), context)
+        if not (self._step.pacing or call.place.permits or self._limits()):
+            self._release = run.host.slots.take_free()
+        if self._release is None:
+            run.new_steps += 1
+            self._task = run.host.spawn(self._perform(self._pass_limits), context)
+        else:
+            self._note_needs_slot()
+            self._record_start().add_done_callback(self._on_commit, context=context)
 
     @property
     def can_be_cancelled(self) -> bool:
@@ -76,8 +93,8 @@ class StepRun:
         """End the step if its function has not been called yet."""
         if self._execution is None and not self._is_interrupted:
             self._is_interrupted = True
-            if not self.is_new:
-                self._task.cancel()
+            if self._waiting is not None:
+                self._waiting.cancel()
 
     def stop(self) -> None:
         """Cancel the step, or kill its process. A thread runs on, and keeps its slots."""
@@ -91,50 +108,78 @@ class StepRun:
             elif execution.isolation != "thread" or not execution.started:
                 execution.cancel()
 
-    async def _perform(self) -> None:
-        run = self._run
-        self.is_new = False
-        run.note_first_turn()
+    # --- without limits ---
+
+    def _on_commit(self, is_durable: asyncio.Future[bool]) -> None:
         try:
-            if not self._is_interrupted:
-                self._succeed(await self._paced()(self.call.value))
+            execution = self._submit(is_durable)
+            if not execution.done():
+                outcome = partial(self._outcome_of, execution)
+                self._task = self._run.host.spawn(self._perform(outcome), self._context)
+                return
+            self._succeed(self._result_of(execution))
         except (_Interrupted, asyncio.CancelledError):
             pass
         except Exception as error:  # noqa: BLE001  # the outcome of the step
             self._fail(error)
         finally:
-            run.step_ended(self)
+            if self._task is None:
+                self._end()
 
-    def _paced(self) -> AsyncCall:
+    # --- in a task ---
+
+    async def _perform(self, outcome: Callable[[], Awaitable[Any]]) -> None:
+        try:
+            self._succeed(await outcome())
+        except (_Interrupted, asyncio.CancelledError):
+            pass
+        except Exception as error:  # noqa: BLE001  # the outcome of the step
+            self._fail(error)
+        finally:
+            self._end()
+
+    async def _pass_limits(self) -> Any:
+        self._waiting = self._task
+        self._run.note_first_turn()
+        if self._is_interrupted:
+            raise _Interrupted
         call: AsyncCall = self._within_limits
         for flow in reversed(self._step.pacing):
             call = flow.body.asynchronous(Wiring(flow.label, [call]))
-        return call
+        return await call(self.call.value)
 
-    async def _within_limits(self, value: Any) -> Any:
-        run, step, host = self._run, self._step, self._run.host
+    async def _within_limits(self, _value: Any) -> Any:
+        run, host = self._run, self._run.host
         shared, priority = self.call.place.permits, run.head.priority
         held = {permit.limit.key for permit in shared}
         own = [Permit(limit) for limit in self._limits() if limit.key not in held]
-        release = None
         try:
             for permit in (*shared, *own):
                 if permit in shared:
                     run.permits[permit] = None
                 await host.limits.hold(permit, priority)
-            self.needs_slot = True
-            run.note_needs_slot(1)
-            release = await host.slots.acquire(priority)
-            await self._record_start()
-            self._execution = submit_valid(host.engine, step.flow, value, step.isolation)
-            return await self._outcome_of(self._execution)
+            self._note_needs_slot()
+            run.wake()
+            self._release = await host.slots.acquire(priority)
+            is_durable = self._record_start()
+            run.wake()
+            with suppress(asyncio.CancelledError):
+                await is_durable
+            return await self._outcome_of(self._submit(is_durable))
         finally:
-            if self.needs_slot:
-                run.note_needs_slot(-1)
-            if release is not None:
-                release()
+            self._free_slot()
             for permit in own:
                 permit.give_back()
+
+    async def _outcome_of(self, execution: Execution[Any]) -> Any:
+        try:
+            return await execution
+        except asyncio.CancelledError:
+            if self._task is not None and self._task.cancelling():
+                raise
+        return self._result_of(execution)
+
+    # --- for both ---
 
     def _limits(self) -> list[Limit]:
         step, record = self._step, self.call.record
@@ -145,19 +190,36 @@ class StepRun:
             limits.append(_SUSPECTS)
         return limits
 
-    async def _record_start(self) -> None:
+    def _note_needs_slot(self) -> None:
+        self._needs_slot = True
+        self._run.needing_slots += 1
+
+    def _free_slot(self) -> None:
+        self._run.needing_slots -= self._needs_slot
+        self._needs_slot = False
+        release, self._release = self._release, None
+        if release is not None:
+            release()
+
+    def _record_start(self) -> asyncio.Future[bool]:
+        """Record the start. The future tells whether it is durable."""
         journal, call = self._run.journal, self.call
-        before = None if call.record is None else replace(call.record)
+        self._before = None if call.record is None else replace(call.record)
         record = journal.begin(call, "running", at_most_once=self._step.at_most_once)
         record.may_have_run = self.has_started = True
-        self._run.wake()
-        is_durable = False
-        with suppress(asyncio.CancelledError):
-            is_durable = await journal.durable()
-        if not is_durable or self._is_interrupted:
-            self._undo_start(record, before)
+        is_durable = self._waiting = journal.durable()
+        return is_durable
+
+    def _submit(self, is_durable: asyncio.Future[bool]) -> Execution[Any]:
+        """Call the step's function, now that the wait for the commit of its start has ended."""
+        run, step, record = self._run, self._step, self.call.record
+        assert record is not None
+        if is_durable.cancelled() or self._is_interrupted or run.journal.is_fenced:
+            self._undo_start(record, self._before)
             raise _Interrupted
-        journal.head.retries += record.attempts > 1
+        run.head.retries += record.attempts > 1
+        self._execution = submit_valid(run.host.engine, step.flow, self.call.value, step.isolation)
+        return self._execution
 
     def _undo_start(self, record: Record, before: Record | None) -> None:
         self.has_started = False
@@ -169,13 +231,17 @@ class StepRun:
         record.status = "cancelled" if record.status == "cancelled" else before.status
         self._run.journal.save(record)
 
-    async def _outcome_of(self, execution: Execution[Any]) -> Any:
+    def _result_of(self, execution: Execution[Any]) -> Any:
         try:
-            return await execution
+            return execution.result()
         except asyncio.CancelledError:
-            if self._is_stopped or self._task.cancelling():
+            if self._is_stopped:
                 raise
             raise ExecutionCancelled(self._step.name) from None  # the step raised it
+
+    def _end(self) -> None:
+        self._free_slot()
+        self._run.step_ended(self)
 
     def _succeed(self, result: Any) -> None:
         record, name = self.call.record, self._step.name

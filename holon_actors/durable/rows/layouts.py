@@ -23,7 +23,8 @@ Kind = Literal["step", "sleep", "backoff", "timeout", "event", "child", "loop", 
 
 def pack(*values: Any) -> bytes:
     """Return plain values as the value of a row."""
-    packed: bytes = msgpack.packb((FORMAT, *values), unicode_errors="surrogatepass")
+    packer = msgpack.Packer(unicode_errors="surrogatepass", buf_size=512)  # the default is large
+    packed: bytes = packer.pack((FORMAT, *values))
     return packed
 
 
