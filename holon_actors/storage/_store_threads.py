@@ -105,7 +105,7 @@ class ThreadedStore:
 
     def close(self) -> None:
         """See `Store.close`."""
-        _join(_stop(self._workers.values()))
+        _stop_in_turn(self._workers.values())
 
     def _submit(self, role: str, run: Callable[[Connection], Any]) -> asyncio.Future[Any]:
         request = _Request(run, asyncio.get_running_loop().create_future())
@@ -219,16 +219,18 @@ def _resolve(future: asyncio.Future[Any], result: Any, error: Exception | None) 
         future.set_exception(error)
 
 
-def _stop(workers: Iterable[_Worker]) -> list[_Worker]:
-    stopped = list(workers)
-    for worker in stopped:
+def _stop(workers: Iterable[_Worker]) -> None:
+    for worker in tuple(workers):
         worker.stop()
-    return stopped
 
 
-def _join(workers: list[_Worker]) -> None:
+def _stop_in_turn(workers: Iterable[_Worker]) -> None:
+    """Stop workers and wait for them, one after the other. The last connection to a SQLite file
+    moves the WAL into it, and of two that close at once neither may be the last.
+    """
     ends = time.monotonic() + _CLOSE_S
-    for worker in workers:
+    for worker in tuple(workers):
+        worker.stop()
         if worker.thread is not threading.current_thread():
             worker.thread.join(max(0.0, ends - time.monotonic()))
 
@@ -274,7 +276,7 @@ class _Process:
 
     def at_exit(self) -> None:
         if self.pid == os.getpid():
-            _join(_stop(self.workers))
+            _stop_in_turn(self.workers)
 
 
 _process = _Process()

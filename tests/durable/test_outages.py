@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 
 import pytest
 
@@ -14,6 +15,7 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import StoreFailure, Write
 from tests.durable.kit import LEASE_S, simulated
 from tests.support.services.postgres import PASSWORD
+from tests.support.waiting import until
 
 
 @flow
@@ -43,11 +45,23 @@ async def test_a_damaged_file_is_refused_without_retries(tmp_path, caplog):
     path = tmp_path / "store.db"
     async with DurableEngine(path, [add]) as engine:
         await engine.execute(add, 1)
+    await until(lambda: not path.with_suffix(".db-wal").exists())
     content = await asyncio.to_thread(path.read_bytes)
     await asyncio.to_thread(path.write_bytes, content[:100] + b"\xab" * (len(content) - 100))
     with pytest.raises(ConfigError, match="damaged"):
         await DurableEngine(path, [add]).start()
     assert "retrying" not in caplog.text
+
+
+async def test_after_a_shutdown_the_file_alone_has_every_job(tmp_path):
+    for number in range(5):
+        path, copy = tmp_path / f"{number}.db", tmp_path / f"copy-{number}.db"
+        async with DurableEngine(path, [add]) as engine:
+            await engine.execute(add, number, id="kept")
+        await until(lambda path=path: not path.with_suffix(".db-wal").exists())
+        await asyncio.to_thread(shutil.copy, path, copy)
+        async with DurableEngine(copy) as restored:
+            assert await restored.job("kept") == number + 1
 
 
 @pytest.mark.services("postgres")
