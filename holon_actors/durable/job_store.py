@@ -86,7 +86,9 @@ class JobStore:
             row = None
         while row is None:
             attempt = job.attempt()
-            attempt.schedule(link.ordered(link.in_seconds(0)), delay_s=delay_s, timeout_s=timeout_s)
+            now = link.ordered(link.in_seconds(0))
+            wait_s = delay_s and max(link.due_in(delay_s) - now, delay_s)
+            attempt.schedule(now, delay_s=wait_s, timeout_s=timeout_s)
             if self.host is None:
                 is_created = await link.write(attempt.write(link.stamp()))
             else:

@@ -27,6 +27,8 @@ _BATCH_BYTES = 16 << 20
 _HALVED_MIN = 16  # writes
 _PAGE = 1_000  # rows
 _DRIFT = 1e-3  # by which two clocks may differ, in seconds per second
+_SLEW = 0.1  # the same, while a time daemon corrects one of them
+_SLEW_MAX_S = 1.0
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -42,10 +44,10 @@ class StoreClock:
 
     def observe(self, began: float, ended: float, now: float) -> None:
         """Take in the time `now` of a read that took from `began` to `ended`, by local time."""
-        least, most = now - ended, now - began
+        least, most = now - ended, now - began + (ended - began) * _SLEW
         if self._at is not None:
             drift = abs(ended - self._at) * _DRIFT
-            tighter = max(least, self._least - drift), min(most, self._most + drift)
+            tighter = max(least, self._least - drift), min(most, self._most + self.margin(ended))
             if tighter[0] <= tighter[1]:  # else one of the clocks was set
                 least, most = tighter
         self._least, self._most, self._at = least, most, ended
@@ -55,8 +57,13 @@ class StoreClock:
         return local + self._least
 
     def latest(self, local: float) -> float:
-        """Return a time that the store's clock has not passed."""
+        """Return a time that the store's clock has not passed, if both clocks have one speed."""
         return local + self._most
+
+    def margin(self, local: float) -> float:
+        """Return by how much the store's clock may be past `latest`, if they have not."""
+        elapsed = 0.0 if self._at is None else local - self._at
+        return -elapsed if elapsed < 0 else max(min(elapsed * _SLEW, _SLEW_MAX_S), elapsed * _DRIFT)
 
 
 @dataclass(slots=True)
@@ -98,8 +105,13 @@ class StoreLink:
         return self._clock.earliest(self.local_time())
 
     def in_seconds(self, seconds: float) -> float:
-        """Return a time of the store's clock that is at least `seconds` from now."""
+        """Return a time of the store's clock that is about `seconds` from now, rather later."""
         return self._clock.latest(self.local_time()) + seconds
+
+    def due_in(self, seconds: float) -> float:
+        """Return the time of a timer. It is at least `seconds` from now, also if clocks drift."""
+        local = self.local_time()
+        return self._clock.latest(local) + self._clock.margin(local) + seconds
 
     def ordered(self, now: float) -> float:
         """Return `now`, or a little more, so that no two calls return the same microsecond."""

@@ -247,7 +247,7 @@ class Activation:
         if handled.state is not None or ledger.head.version != self.kind.version:
             ledger.set_state(self.turns.state, self.kind.version)
         if effects:
-            ledger.apply(effects, link.now(), link.in_seconds(0))
+            ledger.apply(effects, link.now(), link.due_in(0))
         return True
 
     def _reply(self, turn: Turn, reply: Reply) -> None:

@@ -156,7 +156,7 @@ class Inbox:
         data, kind = dump_error(error), "message" if reminder is None else "reminder"
         host.counts[ledger.name.type, "failed"] += 1
         is_final = isinstance(error, Rejected)
-        attempts = ledger.fail(key, error_text(data), host.link.in_seconds(0), is_final=is_final)
+        attempts = ledger.fail(key, error_text(data), host.link.due_in(0), is_final=is_final)
         if attempts is None:
             _log.warning(
                 "%s: a stored %s has failed, and is retried", ledger.name, kind, exc_info=error

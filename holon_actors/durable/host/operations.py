@@ -92,7 +92,7 @@ class Operations:
                 seconds, until = subject[0], None
             case _:
                 seconds, until = subject.timeout_s, None
-        return until if seconds is None else link.in_seconds(seconds)
+        return until if seconds is None else link.due_in(seconds) if seconds else link.now()
 
     def _checkpoint(self, call: Call) -> None:
         """Record the start of a loop, or replace an iteration's records by its result."""

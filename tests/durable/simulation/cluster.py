@@ -65,7 +65,7 @@ class Cluster:
 
     async def _disturb(self, node, end):
         faults = (self._crash, self._restart, self._pause, self._cut, self._hold)
-        self.sim.skew(node, drift=self.pick(0.0, 0.001, -0.001))
+        self.sim.skew(node, drift=self.pick(0.0, 0.001, -0.05))
         while self.sim.time() < end:
             await asyncio.sleep(self.sim.draw("until the fault", 300) / 100 + 0.001)
             await self.pick(*faults)(node, self.pick(0.1, 1.0, 3.0, 5.0))
