@@ -3,13 +3,16 @@
     python -m benchmarks.dashboard_serving
 
 The server and its dashboard share a process: with the counting of calls turned off, with no page
-open, and with the requests of an open page. It prints the medians.
+open, and with the requests of an open page. The three servers get their calls in alternating
+blocks, so that a change in the machine's speed affects them alike.
 """
 
 import asyncio
-import statistics
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import NamedTuple
 
 import aiohttp
 import psutil
@@ -19,9 +22,9 @@ from holon_actors.integrations.http import HttpServer
 from holon_actors.viz import Dashboard
 
 MODES = ("not counting", "no page open", "page open")
-CALLS = 20_000
+CALLS = 2_000  # in a block
 CONNECTIONS = 20
-REPEATS = 3
+BLOCKS = 40
 _REQUEST = (
     b"POST /double HTTP/1.1\r\nHost: 127.0.0.1\r\n"
     b"Content-Type: application/json\r\nContent-Length: 1\r\n\r\n4"
@@ -66,38 +69,53 @@ async def look(address: str) -> None:
             news.content.read_nowait()
 
 
-async def load(process: psutil.Process, port: int, address: str | None) -> float:
-    """Return the server's CPU time per call, in microseconds."""
-    page = None if address is None else asyncio.create_task(look(address))
-    for calls in (CALLS // 10, CALLS):  # the first is the warm-up
-        before = sum(process.cpu_times()[:2])
-        await asyncio.gather(*(call(port, calls // CONNECTIONS) for _ in range(CONNECTIONS)))
-    used_s = sum(process.cpu_times()[:2]) - before
-    if page is not None:
-        page.cancel()
-        await asyncio.wait([page])
-    return 1e6 * used_s / CALLS
+class Server(NamedTuple):
+    """A server's process, its port, and the address of its dashboard."""
+
+    process: psutil.Process
+    port: int
+    dashboard: str
 
 
-def measure(mode: str) -> float:
-    """Measure one mode in a new process."""
+@contextmanager
+def started(mode: str) -> Iterator[Server]:
+    """Run a server in a new process."""
     command = [sys.executable, "-m", "benchmarks.dashboard_serving", mode]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
-            assert server.stdout is not None
-            port, address = server.stdout.readline().split()
-            shown = address if mode == "page open" else None
-            return asyncio.run(load(psutil.Process(server.pid), int(port), shown))
+            assert process.stdout is not None
+            port, address = process.stdout.readline().split()
+            yield Server(psutil.Process(process.pid), int(port), address)
         finally:
-            server.terminate()
+            process.terminate()
+
+
+async def block(server: Server) -> float:
+    """Make a block of calls, and return the server's CPU seconds."""
+    before = sum(server.process.cpu_times()[:2])
+    await asyncio.gather(*(call(server.port, CALLS // CONNECTIONS) for _ in range(CONNECTIONS)))
+    return float(sum(server.process.cpu_times()[:2]) - before)
+
+
+async def measure(servers: dict[str, Server]) -> dict[str, float]:
+    """Return the CPU time per call of each server, in microseconds."""
+    page = asyncio.create_task(look(servers["page open"].dashboard))
+    rounds = [{mode: await block(servers[mode]) for mode in MODES} for _ in range(1 + BLOCKS)]
+    if page.done():
+        page.result()
+    page.cancel()
+    await asyncio.wait([page])
+    del rounds[0]  # the warm-up
+    return {mode: 1e6 * sum(each[mode] for each in rounds) / (BLOCKS * CALLS) for mode in MODES}
 
 
 def main() -> None:
     """Measure and print."""
-    rounds = [{mode: measure(mode) for mode in MODES} for _ in range(REPEATS)]
-    medians = {mode: statistics.median(each[mode] for each in rounds) for mode in MODES}
-    for mode, took_us in medians.items():
-        print(f"{mode:<14} {took_us:7.1f} µs  {medians[MODES[0]] / took_us:.2f}x")
+    with ExitStack() as stack:
+        servers = {mode: stack.enter_context(started(mode)) for mode in MODES}
+        per_call_us = asyncio.run(measure(servers))
+    for mode, took_us in per_call_us.items():
+        print(f"{mode:<14} {took_us:7.1f} µs  {per_call_us[MODES[0]] / took_us:.2f}x")
 
 
 if __name__ == "__main__":
