@@ -4,9 +4,9 @@
 
 from __future__ import annotations
 
-from inspect import isasyncgen, isawaitable, isgenerator
+from inspect import isasyncgen, isawaitable, iscoroutine, isgenerator
 from types import TracebackType
-from typing import Any
+from typing import Any, NoReturn
 
 from holon_actors.errors import Rejected
 from holon_actors.flows.errors import ResourceError, add_note
@@ -17,6 +17,20 @@ __all__ = ["Instance"]
 
 _NO_YIELD = "its generator finished without yielding a value"
 _SECOND_YIELD = "its generator yielded more than once"
+
+
+def _is_failure(error: BaseException) -> bool:
+    """Return whether an error of a resource becomes a `ResourceError`. `sys.exit("no API key")`
+    does, but not a subclass of `SystemExit`, with which a worker process is stopped.
+    """
+    is_error = isinstance(error, Exception) and not isinstance(error, Rejected)
+    return is_error or type(error) is SystemExit
+
+
+def _reject_async(made: Any) -> NoReturn:
+    if iscoroutine(made):
+        made.close()
+    raise TypeError(f"its function is sync, but returned {made!r}: declare it `async def`")
 
 
 class Instance:
@@ -36,14 +50,16 @@ class Instance:
     def __enter__(self) -> Any:
         try:
             made = self.resource.function(**self._arguments)
+            if iscoroutine(made) or isasyncgen(made):
+                _reject_async(made)
             if not isgenerator(made):
                 return made
             self._generator = made
             for value in made:
                 return value
-        except Rejected:
-            raise
-        except Exception as error:
+        except BaseException as error:
+            if not _is_failure(error):
+                raise
             raise self._error(f"it failed to open: {cause_of(error)}") from error
         raise self._error(_NO_YIELD)
 
@@ -55,9 +71,9 @@ class Instance:
             self._generator = made
             async for value in made:
                 return value
-        except Rejected:
-            raise
-        except Exception as error:
+        except BaseException as error:
+            if not _is_failure(error):
+                raise
             raise self._error(f"it failed to open: {cause_of(error)}") from error
         raise self._error(_NO_YIELD)
 
@@ -101,7 +117,7 @@ class Instance:
         if error is not None and (raised is error or (is_stop and raised.__cause__ is error)):
             BaseException.with_traceback(error, traceback)  # without the resource's frames
             return
-        if not isinstance(raised, Exception) or isinstance(raised, Rejected):
+        if not _is_failure(raised):
             raise raised
         if error is not None and raised.__cause__ is error:  # it has translated the flow's error
             add_note(raised, f"raised by resource {self.resource.name!r} of flow {self._flow!r}")

@@ -281,13 +281,14 @@ class _Keeper:
         return False
 
     def start(self) -> None:
-        self._open()
+        self._context = copy_context()  # a generator may reset a variable that it has set
+        self._context.run(self._open)
 
     def stop(self) -> None:
         """Start to close the instance. `closed` is done when that is over."""
         self.opened.result()
         if not self.closed.done():
-            self._close()
+            self._context.run(self._close)
 
     def _open(self) -> None:
         try:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import sys
 import threading
 from contextlib import closing, contextmanager
+from contextvars import ContextVar
 
 import pytest
 
@@ -252,6 +254,15 @@ def yields_twice():
     yield
 
 
+def exits_at_its_start():
+    yield sys.exit("no API key")
+
+
+def exits_at_its_end():
+    yield
+    sys.exit("not flushed")
+
+
 def as_async(generator):
     async def made():
         for value in generator():
@@ -268,6 +279,8 @@ def as_async(generator):
     [
         (fails_to_open, "failed to open: OSError: no such file"),
         (fails_to_close, "failed to close: OSError: disk full"),
+        (exits_at_its_start, "failed to open: SystemExit: no API key"),
+        (exits_at_its_end, "failed to close: SystemExit: not flushed"),
         (never_yields, "without yielding"),
         (yields_twice, "more than once"),
     ],
@@ -286,6 +299,25 @@ async def test_a_faulty_resource_is_named_with_its_flow_and_the_others_are_close
         await search()
     assert (caught.value.flow, caught.value.resource) == ("search", generator.__name__)
     assert log == ["open sound", "close sound"]
+
+
+@pytest.mark.parametrize("scope", ["engine", "call"])
+def test_a_resource_can_reset_a_context_variable_that_it_has_set(scope):
+    variable = ContextVar("variable")
+
+    @resource(scope=scope)
+    def tagged():
+        token = variable.set("tag")
+        yield variable.get()
+        variable.reset(token)
+
+    assert flow(lambda tag=needs(tagged): tag)() == "tag"
+
+
+def test_a_sync_function_that_returns_a_coroutine_is_no_resource():
+    pool = resource(lambda: asyncio.sleep(0))
+    with pytest.raises(ResourceError, match="declare it `async def`"):
+        flow(lambda pool=needs(pool): pool)()
 
 
 def test_a_resource_cannot_need_one_that_ends_earlier():
