@@ -16,6 +16,7 @@ from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
 from holon_actors.flows._shared_error import SharedError
+from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.context import Context, context_variable
 from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.running import (
@@ -67,9 +68,11 @@ class SharedRun:
         if self._error is not None:
             raise self._error.copy()
         error = self._task.exception()
-        if error is not None:
-            self._error = SharedError(error)
-        return self._task.result()
+        if error is None:
+            return self._task.result()
+        error = original_of(error)
+        self._error = SharedError(error)
+        raise error
 
 
 def _mark_as_retrieved(task: asyncio.Task[Any]) -> None:
@@ -93,7 +96,7 @@ def start_for(
         context.run(current_step.set, step)
     executions = [caller.get(current_execution) for caller in callers]
     return asyncio.get_running_loop().create_task(
-        _run(work, executions, open_ended), context=context
+        HoldingExits(_run(work, executions, open_ended)), context=context
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 from contextvars import ContextVar
 from dataclasses import dataclass
 
@@ -22,7 +23,7 @@ from holon_actors import (
     flow,
     flows,
 )
-from holon_actors.runtime import time_remaining
+from holon_actors.runtime import FlowExited, time_remaining
 from tests.actors.kit import virtual
 
 REQUEST = ContextVar("request", default=None)
@@ -62,6 +63,69 @@ async def test_a_batch_can_be_larger_than_the_engine_has_slots():
     batched = flows.batch(sizes, 32, 60.0)
     async with Engine(max_concurrency=1) as engine:
         assert await asyncio.gather(*(engine.submit(batched, n) for n in range(64))) == [32] * 64
+
+
+@virtual
+async def test_a_batch_keeps_filling_while_its_flow_is_at_its_limit():
+    seen = []
+
+    @flow(max_concurrency=1)
+    async def model(items):
+        seen.append(items)
+        await asyncio.sleep(10.5)
+        return items
+
+    batched = model.batch(6, 0.1)
+    async with Engine() as engine:
+        calls = []
+        for number in range(10):
+            calls.append(engine.submit(batched, number))
+            await asyncio.sleep(1)
+        calls.pop(8).cancel()
+        assert await asyncio.gather(*calls) == [0, 1, 2, 3, 4, 5, 6, 7, 9]
+    assert seen == [[0], [1, 2, 3, 4, 5, 6], [7, 9]]
+
+
+@virtual
+async def test_a_limited_flow_can_call_its_own_batch():
+    @flow(max_concurrency=1)
+    async def depths(items):
+        return [1 + await depth(item - 1) if item else 0 for item in items]
+
+    depth = depths.batch(4, 0.1)
+    async with Engine() as engine:
+        assert await engine.execute(depth, 3, timeout=10) == 3
+
+
+@virtual
+async def test_batches_go_on_after_all_their_callers_have_timed_out():
+    @flow(max_concurrency=1)
+    async def model(items):
+        return await asyncio.sleep(1, items)
+
+    batched = model.batch(4, 0.1)
+    async with Engine() as engine:
+        hurried = [engine.submit(batched, n, timeout=0.5) for n in range(30)]
+        await asyncio.gather(*hurried, return_exceptions=True)
+        assert await engine.execute(batched, 7, timeout=1.2) == 7
+
+
+@virtual
+@pytest.mark.parametrize(
+    "share",
+    [lambda f: f.batch(2, 1.0), lambda f: f.debounce(1.0), flows.memoize],
+    ids=["batch", "debounce", "memoize"],
+)
+async def test_an_exit_in_a_shared_run_fails_its_callers_and_not_the_program(share):
+    async def leave(_):
+        await asyncio.sleep(1)
+        sys.exit(3)
+
+    shared = share(flow(leave))
+    async with Engine() as engine:
+        calls = [engine.submit(shared, 0) for _ in range(2)]
+        found = await asyncio.gather(*calls, return_exceptions=True)
+    assert [(type(error), error.code) for error in found] == [(FlowExited, 3)] * 2
 
 
 @virtual

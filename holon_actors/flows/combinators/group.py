@@ -32,8 +32,8 @@ class _Exit(Exception):
         self.error = error
 
 
-class _Branch(Coroutine[Any, Any, Any]):
-    """The coroutine of a branch. Raises an exit of the branch as `_Exit`."""
+class HoldingExits(Coroutine[Any, Any, Any]):
+    """A coroutine for a task of its own. It wraps an exit, which `original_of` returns again."""
 
     __slots__ = ("_work",)
 
@@ -63,7 +63,8 @@ def _held(error: BaseException) -> BaseException:
     return error if is_from_user(error) else _Exit(error)
 
 
-def _original(error: BaseException) -> BaseException:
+def original_of(error: BaseException) -> BaseException:
+    """Return what the coroutine in a `HoldingExits` has raised, given the error of its task."""
     return error.error if isinstance(error, _Exit) else error
 
 
@@ -77,13 +78,13 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
     tasks = []
     try:
         async with TaskGroup() as group:
-            tasks = [group.create_task(_Branch(branch)) for branch in branches]
+            tasks = [group.create_task(HoldingExits(branch)) for branch in branches]
     except BaseExceptionGroup as errors:
         failure = errors
     if failure is None:
         return [task.result() for task in tasks]
     # Raised outside the except block, so that the group does not show up as its context.
-    raise first_of([_original(error) for error in failure.exceptions])
+    raise first_of([original_of(error) for error in failure.exceptions])
 
 
 class FailureOrder:
@@ -156,7 +157,7 @@ async def first_success(
     """
     from asyncio import FIRST_COMPLETED, create_task, wait  # noqa: PLC0415
 
-    tasks = [create_task(_Branch(branch)) for branch in branches]
+    tasks = [create_task(HoldingExits(branch)) for branch in branches]
     running = set(tasks)
     try:
         while running:
@@ -185,4 +186,4 @@ def _failure(task: Task[Any]) -> BaseException | None:
     if task.cancelled():
         return CancelledError()
     error = task.exception()
-    return None if error is None else _original(error)
+    return None if error is None else original_of(error)

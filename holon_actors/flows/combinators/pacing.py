@@ -13,6 +13,7 @@ from collections.abc import Callable
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from functools import cached_property, partial
+from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
@@ -21,13 +22,13 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
-from holon_actors.flows.running import current_caller
+from holon_actors.flows.running import current_caller, current_execution
 from holon_actors.typed_values.setting_checks import check_finite_seconds, check_integer
 
 if TYPE_CHECKING:
     from asyncio import Event, Lock
 
-    from holon_actors.flows._shared import PerLoop, SharedRun, Slot
+    from holon_actors.flows._shared import PerLoop, SharedRun
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -47,9 +48,7 @@ class PacedBody(Body):
 
     def new_state(self) -> Any:
         """Return the initial state for an event loop."""
-        from holon_actors.flows._shared import Slot  # noqa: PLC0415
-
-        return Slot()
+        raise NotImplementedError
 
     @property
     def stays_in_engine(self) -> bool:
@@ -270,12 +269,56 @@ def throttle(f: Callable[..., Any], seconds: float) -> Any:
 class _Batch:
     """The inputs of one batch."""
 
-    __slots__ = ("full", "inputs", "run")
+    __slots__ = ("inputs", "is_due", "ready", "run", "running_max")
 
-    def __init__(self, full: Event) -> None:
+    def __init__(self, ready: Event) -> None:
         self.inputs: dict[object, tuple[Any, Context]] = {}  # each with its caller's variables
-        self.full = full
+        self.is_due = False  # its delay is over
+        self.running_max = inf  # unless it is full, it starts only while fewer batches run
+        self.ready = ready
         self.run: SharedRun | None = None
+
+
+class _Batches:
+    """The batch that calls can join, and the number of those that have started.
+
+    A batch that would only wait for the `max_concurrency` of its flow stays open. Otherwise calls
+    that are further apart than the delay would queue up for a slow model in batches of one.
+    """
+
+    __slots__ = ("executions", "open", "running")
+
+    def __init__(self) -> None:
+        self.open: _Batch | None = None
+        self.running = 0
+        self.executions: set[object] = set()  # of the running batches
+
+    def close(self, batch: _Batch) -> None:
+        if self.open is batch:
+            self.open = None
+
+    def start(self, batch: _Batch) -> None:
+        self.close(batch)
+        self.running += 1
+        batch.ready.set()
+
+    def on_due(self, batch: _Batch) -> None:
+        batch.is_due = True
+        self._start_if_due()
+
+    def lift_limit(self, batch: _Batch) -> None:
+        """A running batch has joined this one by recursion, and would wait for itself."""
+        batch.running_max = inf
+        self._start_if_due()
+
+    def on_ended(self, batch: _Batch) -> None:
+        self.close(batch)
+        self.running -= batch.ready.is_set()
+        self._start_if_due()
+
+    def _start_if_due(self) -> None:
+        if self.open is not None and self.open.is_due and self.running < self.open.running_max:
+            self.start(self.open)
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -293,6 +336,10 @@ class BatchBody(PacedBody):
 
         return item_flow(self.flow)
 
+    def new_state(self) -> _Batches:
+        """Return a state without batches."""
+        return _Batches()
+
     def details(self) -> dict[str, Any]:
         return {"size": self.size, "delay": self.delay_s}
 
@@ -304,36 +351,46 @@ class BatchBody(PacedBody):
 
         (call,) = wiring.calls
         label, check = wiring.label, item_check(self.one_call)
-        states: PerLoop[Slot[_Batch]] = self._states
+        states: PerLoop[_Batches] = self._states
+        limit = self.flow.settings.limit
 
-        async def answer(batches: Slot[_Batch], batch: _Batch) -> dict[object, Any]:
+        async def call_for(batches: _Batches, inputs: list[Any]) -> Any:
+            batches.executions.add(execution := current_execution.get())
             try:
-                async with asyncio.timeout(self.delay_s):
-                    await batch.full.wait()
-            except TimeoutError:
-                batches.close(batch)
+                return await call(inputs)
+            finally:
+                batches.executions.discard(execution)
+
+        async def answer(batches: _Batches, batch: _Batch) -> dict[object, Any]:
+            timer = asyncio.get_running_loop().call_later(self.delay_s, batches.on_due, batch)
+            try:
+                await batch.ready.wait()
+            finally:
+                timer.cancel()
             tickets = list(batch.inputs)
             inputs, callers = zip(*batch.inputs.values(), strict=True)
-            outputs = await start_for(callers, partial(call, list(inputs)))
+            outputs = await start_for(callers, partial(call_for, batches, list(inputs)))
             return dict(zip(tickets, _list_of(self.flow.label, outputs, len(inputs)), strict=True))
 
-        def open_batch(batches: Slot[_Batch]) -> _Batch:
+        def open_batch(batches: _Batches) -> _Batch:
             batch = batches.open = _Batch(asyncio.Event())
+            if limit is not None and current_execution.get() is not None:  # on an engine
+                batch.running_max = limit.most
             task = asyncio.get_running_loop().create_task(answer(batches, batch))
+            task.add_done_callback(lambda _: batches.on_ended(batch))
             batch.run = SharedRun(task, lambda: batches.close(batch))
             return batch
 
         async def run(value: Any) -> Any:
             item = check(single(value, label))
             batches = states.of_engine()
-            batch = batches.open
-            if batch is None:
-                batch = open_batch(batches)
+            batch = batches.open or open_batch(batches)
             ticket = object()
             batch.inputs[ticket] = item, copy_context()
             if len(batch.inputs) == self.size:
-                batches.close(batch)
-                batch.full.set()
+                batches.start(batch)
+            elif limit is not None and current_execution.get() in batches.executions:
+                batches.lift_limit(batch)
             assert batch.run is not None
             try:
                 return (await batch.run.wait())[ticket]
@@ -365,6 +422,7 @@ def batch(f: Callable[..., Any], size: int, delay: float) -> Any:
     `f` runs when `size` inputs have arrived, or `delay` seconds after the first input of the batch.
     Each caller gets the result for its own input; if `f` fails, every caller gets the error. The
     input of a caller that is cancelled before the run is left out. Batches may overlap.
+    While `f` is at its `max_concurrency` with earlier batches, a batch keeps taking inputs.
 
     A call has the item type of `f`, so that `list[A] -> list[B]` gives `A -> B`, and an invalid
     input fails alone. `f` sees only the context values on which all its callers agree, and has the
