@@ -230,6 +230,7 @@ class DurableEngine(JobClient):
             self.system.spawn,
             DurableSupervisor,
             host.duties,
+            host.link,
             self._on_actors_stopped,
             name="durable" if system is None else None,
         )

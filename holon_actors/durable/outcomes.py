@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
 from itertools import count
 
 from holon_actors.distributed.errors import JobNotFound
+from holon_actors.durable import idling
 from holon_actors.durable.link import POLL_S, StoreLink
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
@@ -83,10 +85,10 @@ class Outcomes:
             self._poller = None
 
     async def _poll(self, delay_s: float) -> None:
-        task = asyncio.current_task()
+        task, link, took_s = asyncio.current_task(), self._link, math.inf
         try:
             for polls in count(1):
-                await asyncio.sleep(delay_s)
+                await idling.sleep(link.store, idling.Idle(delay_s), took_s)
                 if not self._waiting:
                     return
                 waiting = {
@@ -95,7 +97,10 @@ class Outcomes:
                     if polls % _POLLS_FOR_OWN == 0 or not self.is_here(job_id)
                 }
                 delay_s = max(min(2 * delay_s, POLL_S), len(waiting) / _JOBS_PER_S)
+                began = link.local_time()
                 await self._answer(waiting)
+                has_seen_all = len(waiting) == len(self._waiting)
+                took_s = link.local_time() - began if has_seen_all else math.inf
         finally:
             if self._poller is task:
                 self._poller = None

@@ -15,7 +15,7 @@ from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Snapshot, StoreFailure, Write
 from holon_actors.testing._choices.chance import S, chance
 from holon_actors.testing._choices.tape import Stream
-from holon_actors.testing._loop.life import NODE
+from holon_actors.testing._loop.life import NODE, Life
 from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing._run.guard import EPOCH_NS
 from holon_actors.testing.delays import Exponential
@@ -29,6 +29,11 @@ _HELD_RETRY_NS = S // 10
 _HELD_MAX_NS = 60 * S  # after which a request or response on a held link is lost
 _NOTICED = Exponential(0.5)  # the time until a caller sees that its connection is broken
 _LATE = Exponential(2.0)  # from the failure of a late commit to its arrival
+_USUAL_DELAY = StoreProfile().delay
+
+
+def _name_of(life: Life | None) -> str:
+    return "scenario" if life is None else life.node
 
 
 @dataclass(slots=True)
@@ -72,7 +77,7 @@ class SimStore:
         """Return the store's time and rows. Raises `StoreFailure`."""
 
         def run() -> Snapshot:
-            return self.table.read((EPOCH_NS + self._timing.now_ns) / S, ranges, counted)
+            return self.table.read(self._clock(), ranges, counted)
 
         ranges, counted = tuple(ranges), tuple(counted)
         found: Snapshot = await self._call("read", run)
@@ -89,9 +94,19 @@ class SimStore:
     def close(self) -> None:
         """Do nothing: other nodes go on using the store."""
 
+    def _clock(self) -> float:
+        return (EPOCH_NS + self._timing.now_ns) / S
+
+    def _is_reachable(self, life: Life | None) -> bool:
+        """Return whether the calls of a node are sure to succeed, and soon."""
+        profile, node = self.profile, _name_of(life)
+        if profile.loss or profile.late or profile.no_response or profile.delay != _USUAL_DELAY:
+            return False
+        routes = self._network._route(node, self.name), self._network._route(self.name, node)
+        return all(r.passable and r.link.factor == 1 and not r.link.extra_ns for r in routes)
+
     async def _call(self, kind: str, run: Callable[[], Any]) -> Any:
-        life = NODE.get()
-        node = "scenario" if life is None else life.node
+        node = _name_of(NODE.get())
         call = _Call(node, kind, run, self._loop.create_future(), self._timing.now_ns)
         if self._is_cut(node, self.name):
             self._lose(call, "cut off")

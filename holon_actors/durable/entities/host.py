@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import re
 from collections import Counter, OrderedDict, deque
 from collections.abc import Iterable
@@ -24,6 +25,7 @@ from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.host.duties import Duty
 from holon_actors.durable.host.host import Host
+from holon_actors.durable.idling import Idle
 from holon_actors.durable.link import POLL_S
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Reminder
@@ -303,7 +305,7 @@ class EntityHost:
                 return
             self._passivate(found)
 
-    async def _passivate_some(self) -> float:
+    async def _passivate_some(self) -> Idle:
         """Passivate idle entities, and hand over those that belong on another host."""
         now = self.link.local_time()
         for entity_type, of_type in self.active.items():
@@ -317,7 +319,13 @@ class EntityHost:
                     self._passivate(oldest)
         self._make_room()
         self._rebalance()
-        return _TICK_S
+        ends = [
+            next(iter(of_type.values())).used_at + self.types[entity_type].idle_timeout_s
+            for entity_type, of_type in self.active.items()
+            if of_type
+        ]
+        has_work = self._to_examine or self.active_count > self._max_active
+        return Idle(_TICK_S, 0.0 if has_work else min(ends, default=math.inf) - now)
 
     def _rebalance(self) -> None:
         hosts = self.hosts

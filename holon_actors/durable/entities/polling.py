@@ -9,6 +9,7 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holon_actors.durable.idling import Idle
 from holon_actors.durable.link import POLL_S
 from holon_actors.durable.new_jobs import NewJob
 from holon_actors.durable.rows import entity_layouts, keys
@@ -44,7 +45,7 @@ class EntityPoller:
             self._due = at
             self._host.poll_soon()
 
-    async def poll(self) -> float:
+    async def poll(self) -> float | Idle:
         """Look once. Returns the seconds until the next look."""
         host, link = self._host, self._link
         types = [] if host.is_draining else list(host.types)
@@ -66,7 +67,8 @@ class EntityPoller:
         if self._due is not None and self._due < snapshot.now:
             self._due = None
         soon_s = POLL_S if self._due is None else max(self._due - link.now(), 0) + 1e-3
-        return 0.0 if has_more else min(soon_s, POLL_S)
+        timers = [entity_layouts.signals(each) for each in types]
+        return 0.0 if has_more else Idle(min(soon_s, POLL_S), timers=timers)
 
     async def _take_signals(self, entity_type: str, rows: Sequence[Row]) -> None:
         host, of_inboxes = self._host, entity_layouts.inbox_signals(entity_type)
@@ -160,7 +162,7 @@ class EntityPoller:
         orphans = (write for write, lease in zip(writes, leases, strict=True) if lease is None)
         await asyncio.gather(*(link.write(write, patient=True) for write in orphans))
 
-    async def delete_expired(self) -> float:
+    async def delete_expired(self) -> float | Idle:
         """Delete the ids whose time is over. Returns the seconds until the next call."""
         link, now = self._link, self._link.now()
         ranges = [
@@ -189,7 +191,8 @@ class EntityPoller:
             puts, deletes = ([(later, pack(job))], []) if job in retained else ([], [key])
             writes.append(Write(row.key, row.stamp, stamp, None, puts, deletes))
         await asyncio.gather(*(link.write(write, patient=True) for write in writes))
-        return 0.0 if _EXPIRED in (len(marks), len(ids)) else 1.0
+        idle = Idle(1.0, timers=[each.start for each in ranges])
+        return 0.0 if _EXPIRED in (len(marks), len(ids)) else idle
 
 
 def _conflict(job: NewJob, stored: Head) -> KeyReused | None:

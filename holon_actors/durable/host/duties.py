@@ -14,16 +14,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Child, OneForOne, Supervisor
-from holon_actors.actors.kernel.timers import Timer
-from holon_actors.durable.link import POLL_S
+from holon_actors.durable.idling import Cancellable, Idle, park
+from holon_actors.durable.link import POLL_S, StoreLink
 
 __all__ = ["DurableSupervisor", "Duty"]
 
 
 class Duty:
-    """Work that is repeated. `work` returns the seconds until its next call."""
+    """Work that is repeated. `work` returns the seconds until its next call, or an `Idle`."""
 
-    def __init__(self, name: str, work: Callable[[], Awaitable[float]]) -> None:
+    def __init__(self, name: str, work: Callable[[], Awaitable[float | Idle]]) -> None:
         self.name = name
         self.work = work
         self.actor: ActorRef[Any] | None = None
@@ -47,9 +47,9 @@ _DUE = _Due()
 class DutyActor(Actor):
     """Does one duty."""
 
-    def __init__(self, duty: Duty) -> None:
-        self._duty = duty
-        self._timer: Timer | None = None
+    def __init__(self, duty: Duty, link: StoreLink) -> None:
+        self._duty, self._link = duty, link
+        self._timer: Cancellable | None = None
 
     def started(self) -> None:
         """Begin after a moment, which also paces restarts."""
@@ -63,21 +63,31 @@ class DutyActor(Actor):
             return
         if self._timer is not None:
             self._timer.cancel()
-        self._duty.is_due = False
-        delay_s = await self._duty.work()
-        if not self._duty.is_due:
-            self._timer = self.schedule(delay_s, _DUE)
+        duty, link = self._duty, self._link
+        duty.is_due, began = False, link.local_time()
+        delay = await duty.work()
+        if duty.is_due:
+            return
+        if isinstance(delay, Idle):
+            parked = park(link.store, delay, link.local_time() - began, duty.hurry)
+            self._timer = parked or self.schedule(delay.delay_s, _DUE)
+        else:
+            self._timer = self.schedule(delay, _DUE)
 
     def stopped(self) -> None:
         """Take no further requests."""
         self._duty.actor = None
+        if self._timer is not None:
+            self._timer.cancel()
 
 
 class DurableSupervisor(Supervisor):
     """Keeps the duties of an engine going. `on_stop` is called when it has stopped."""
 
-    def __init__(self, duties: Sequence[Duty], on_stop: Callable[[], None]) -> None:
-        children = [Child(DutyActor, duty, name=duty.name, shutdown=0.0) for duty in duties]
+    def __init__(
+        self, duties: Sequence[Duty], link: StoreLink, on_stop: Callable[[], None]
+    ) -> None:
+        children = [Child(DutyActor, duty, link, name=duty.name, shutdown=0.0) for duty in duties]
         super().__init__(children, OneForOne(max_restarts=1_000, window=1.0))
         self._on_stop = on_stop
 

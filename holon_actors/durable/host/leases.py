@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.host import processes
+from holon_actors.durable.idling import Idle, Renewal
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Lease, unpack
 from holon_actors.durable.rows.peers import Peers
@@ -27,6 +29,7 @@ _RENEWALS = 4  # in the time of a lease
 _OUTAGE = 0.6  # of a lease without a renewal, after which others may have missed theirs too
 _RECONNECT_S = 1.0  # in which an engine renews its lease after an outage
 _RECOVERED = 256  # jobs in one poll
+_IDLE_WITH_JOBS_S = 600.0  # as a job can be lost without a write
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -63,7 +66,7 @@ class Leases:
 
     # --- the own lease ---
 
-    async def renew(self, *, patient: bool = True) -> float:
+    async def renew(self, *, patient: bool = True) -> float | Idle:
         """Write the lease. Returns the seconds until the next renewal."""
         link, key = self._link, keys.lease(self._host.id)
         async with self._lock:
@@ -82,7 +85,12 @@ class Leases:
             if not self.is_held:
                 self._host.poll_soon()
             self._stamp, self._renewed_at, self._is_missing = write.stamp, began, False
-        return max(self.lease_s / _RENEWALS - (link.local_time() - began), 0.0)
+        delay_s = self.lease_s / _RENEWALS - (link.local_time() - began)
+        return Idle(delay_s, renewal=Renewal(key, self._note_renewal)) if delay_s > 0 else 0.0
+
+    def _note_renewal(self, now: float) -> None:
+        self._renewed_at = local = self._link.local_time()
+        self._link._clock.observe(local, local, now)
 
     def _lease(self) -> Lease:
         host, registry = self._host, self._host.registry
@@ -159,8 +167,8 @@ class Leases:
                 writes.append(link.write(job.write(link.stamp()), patient=True))
         return any(await asyncio.gather(*writes))
 
-    async def recover_own(self) -> float:
+    async def recover_own(self) -> Idle:
         """Queue the jobs that this engine owns without having them in memory."""
         async for rows in self._link.scan(keys.under(keys.owned(self._host.id)), patient=True):
             await self.recover(rows)
-        return self.lease_s
+        return Idle(self.lease_s, _IDLE_WITH_JOBS_S if self._host.runs else math.inf)

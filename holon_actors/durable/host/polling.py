@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.host.journal import read_records
+from holon_actors.durable.idling import Idle
 from holon_actors.durable.link import POLL_S, StoreLink
 from holon_actors.durable.rows import decisions, keys
 from holon_actors.durable.rows.job_rows import INBOX_SIGNALS
@@ -23,6 +24,7 @@ __all__ = ["Poller", "records_to_stop"]
 
 _SIGNALS = 256  # in one poll
 _CLAIMS = 256
+_IDLE = Idle(POLL_S, timers=[keys.SIGNALS], watches_leases=True)
 
 
 async def records_to_stop(
@@ -41,7 +43,7 @@ class Poller:
         self._host, self._link = host, host.link
         self._signals_from = keys.SIGNALS  # behind those that are for other engines
 
-    async def poll(self) -> float:
+    async def poll(self) -> float | Idle:
         """Look once. Returns the seconds until the next look."""
         host, link, leases = self._host, self._link, self._host.leases
         names = [] if host.is_draining else host.registry.names(leases.peers)
@@ -61,7 +63,7 @@ class Poller:
         if signals:
             has_more |= await self._take_signals(signals) or is_full
         has_more |= await self._claim(dict(zip(names, rest, strict=False)), most)
-        return 0.0 if has_more else POLL_S
+        return 0.0 if has_more else _IDLE
 
     # --- signals ---
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.durable.checking import check_job
 from holon_actors.durable.host.unreadable import Unreadable
+from holon_actors.durable.idling import Idle
 from holon_actors.durable.link import StoreLink
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
@@ -28,7 +29,7 @@ def expiry_of(key: bytes, at: float) -> tuple[bytes, bytes]:
     return keys.EXPIRIES + keys.time(at) + b"r" + key, pack()
 
 
-async def delete_expired(link: StoreLink, unreadable: Unreadable) -> float:
+async def delete_expired(link: StoreLink, unreadable: Unreadable) -> float | Idle:
     """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
     snapshot = await link.read([keys.until(keys.EXPIRIES, link.now(), _EXPIRED)], patient=True)
     (rows,), at = snapshot.rows, len(keys.EXPIRIES) + 8
@@ -43,7 +44,7 @@ async def delete_expired(link: StoreLink, unreadable: Unreadable) -> float:
         if job and job.head.expires_at is not None and job.head.expires_at <= snapshot.now + 1e-5:
             writes.append(job.deletion(link.stamp()))
     applied = await asyncio.gather(*(link.write(write, patient=True) for write in writes))
-    return 0.0 if len(rows) == _EXPIRED and any(applied) else _EVERY_S
+    return 0.0 if len(rows) == _EXPIRED and any(applied) else Idle(_EVERY_S, timers=[keys.EXPIRIES])
 
 
 class ChangedJobs:
@@ -65,7 +66,7 @@ class ChangedJobs:
         host = self._host
         return head.nonce, head.steps_done, host.registry.flow_of(head, host.leases.peers)
 
-    async def retry(self) -> float:
+    async def retry(self) -> float | Idle:
         """Try the jobs that have paused since the last call. Returns the seconds until the next."""
         host, link = self._host, self._host.link
         versions = {tuple(each) for lease in host.leases.peers.leases for each in lease.flows}
@@ -86,7 +87,7 @@ class ChangedJobs:
             self._mismatches = {
                 mark: at for mark, at in self._mismatches.items() if at > now - 2 * _LATE_S
             }
-        return _EVERY_S
+        return Idle(_EVERY_S) if is_complete else _EVERY_S
 
     async def _try(self, job: JobRows) -> bool:
         """Continue a job if it matches. Returns False if it has to be tried again."""

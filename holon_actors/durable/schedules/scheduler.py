@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import astuple, replace
 from functools import partial
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.durable.host.duties import Duty
 from holon_actors.durable.host.registry import Registry
+from holon_actors.durable.idling import Idle
 from holon_actors.durable.link import POLL_S
 from holon_actors.durable.new_jobs import NewJob, new_job
 from holon_actors.durable.rows import keys
@@ -103,7 +105,7 @@ class _Declared:
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
 
-    async def look(self, *, patient: bool, fire: bool = True) -> float:
+    async def look(self, *, patient: bool, fire: bool = True) -> float | Idle:
         """Do what is due. Returns the seconds until the next look."""
         ranges = [keys.only(key_of(self.name)), keys.under(keys.LEASES)]
         snapshot = await self._link.read(ranges, patient=patient)
@@ -112,14 +114,15 @@ class _Declared:
         leases = Peers.of(snapshot.rows[1], snapshot.now).leases
         declared = [times for each in leases if (times := declared_by(each, self.name))]
         if self._host.is_draining or (declared and declared[-1] != self.times):
-            return 1.0  # in a rolling deploy, the times of the engine that started last apply
+            return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
         row = None if found is None else ScheduleRow.of(found.value)
         if found is None or row is None or (row.times, row.flow) != (self.times, self._flow):
             await self._link.write(self._definition(found, now), patient=patient)
             return 0.0
         due = self.times.next_after(row.decided)
         if due is None or due > now or not fire:
-            return _LOOK_S if due is None else min(max(due / SECOND - snapshot.now, 1e-3), _LOOK_S)
+            due_s = math.inf if due is None else max(due / SECOND - snapshot.now, 1e-3)
+            return Idle(min(due_s, _LOOK_S), due_s)
         if len(declared) > 1 and now - SECOND < due <= self._since:
             return POLL_S  # an engine that was running at that time is about to create the job
         return await self._fire(row, found.stamp, now, self._since)
@@ -134,7 +137,7 @@ class _Declared:
         expected = ABSENT if found is None else found.stamp
         return Write(key_of(self.name), expected, self._link.stamp(), row.packed())
 
-    async def _fire(self, row: ScheduleRow, stamp: int, now: int, since: int) -> float:
+    async def _fire(self, row: ScheduleRow, stamp: int, now: int, since: int) -> float | Idle:
         schedule, previous = self._schedule, row.last_job
         self.is_waiting = not schedule.overlap
         room = BATCH if schedule.overlap else 0 if await self._is_unfinished(previous) else 1
@@ -158,7 +161,8 @@ class _Declared:
             self._logged = now
             late = job_id_of(self.name, waiting)
             _log.warning("schedule %r missed %r: job %r is unfinished", self.name, late, previous)
-        return POLL_S
+        following = self.times.next_after(now)
+        return Idle(POLL_S, math.inf if following is None else (following - now) / SECOND)
 
     async def _is_unfinished(self, job_id: str | None) -> bool:
         (row,) = await self._link.get([keys.head(job_id)], patient=True) if job_id else [None]

@@ -19,7 +19,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from itertools import islice
-from typing import Any, NoReturn, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
 
 from holon_actors.testing._loop.ending import finish, has_unhandled_error, is_dead
 from holon_actors.testing._loop.handles import (
@@ -40,6 +40,9 @@ from holon_actors.testing.errors import (
     TimeLimitReached,
     UnhandledErrors,
 )
+
+if TYPE_CHECKING:
+    from holon_actors.testing._run.idlers import Idlers
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -68,6 +71,7 @@ class SimLoop(VirtualTimeLoop):
     _debug: bool
     _task_factory: Any
     holon_platform: Any  # the platform of actor systems on this loop
+    holon_idlers_of: Callable[[object], Idlers | None]  # see `holon_actors.durable.idling`
 
     def __init__(
         self,
@@ -97,6 +101,7 @@ class SimLoop(VirtualTimeLoop):
         # Called after each step. An error that they raise ends the run.
         self.checks: list[Callable[[], object]] = []
         self.on_time: Callable[[int], object] | None = None  # called with the time after a jump
+        self.idlers: dict[object, Idlers] = {}  # by store
 
     @property
     def steps(self) -> int:
@@ -170,6 +175,8 @@ class SimLoop(VirtualTimeLoop):
 
     def _jump(self) -> None:
         """Move the time to the next timer that is not cancelled."""
+        for idlers in self.idlers.values():
+            idlers.before_jump()
         due_ns = self._next_due_ns()
         if due_ns is None:
             raise self._deadlock()
@@ -180,6 +187,8 @@ class SimLoop(VirtualTimeLoop):
         self._moved_at = self._steps
         if self.on_time is not None:
             self.on_time(due_ns)
+        for idlers in self.idlers.values():
+            idlers.after_jump()
         self._take_due_timers()
 
     def _deadlock(self) -> SimulationDeadlock:

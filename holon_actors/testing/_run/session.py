@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import random
 from collections.abc import Coroutine
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from holon_actors.actors.system import ActorSystem
+from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.testing._choices.tape import RecordedStream, Tape
 from holon_actors.testing._kernel.platform import SimPlatform
 from holon_actors.testing._kernel.recording import RunRecorder
@@ -26,6 +27,9 @@ from holon_actors.testing.faults import FaultPlan
 from holon_actors.testing.network import SimNetwork
 from holon_actors.testing.profiles import DiskProfile, StoreProfile
 from holon_actors.testing.store import SimStore
+
+if TYPE_CHECKING:
+    from holon_actors.testing._run.idlers import Idlers
 
 __all__ = ["Choices", "RunLimits", "SimulationRun"]
 
@@ -71,6 +75,7 @@ class SimulationRun:
         waits = Waits(self.loop.abort if limits.ask_cycles else None)
         self.platform = SimPlatform(self.loop, self.recorder, waits, seed)
         self.loop.holon_platform = self.platform
+        self.loop.holon_idlers_of = self._idlers_of
         self.network = SimNetwork(self.loop, choices.stream("net"), self._network_note)
         self.platform.network = self.network
         self.cluster = SimNodes(self.loop, self.platform, self)
@@ -116,6 +121,17 @@ class SimulationRun:
             self._nemesis.servers.append(self.store.name)
         return self.store
 
+    def _idlers_of(self, store: object) -> Idlers | None:
+        from holon_actors.testing._run.idlers import Idlers  # noqa: PLC0415  # imports `durable`
+
+        loop = self.loop
+        if type(store) is not SimStore and type(store) is not MemoryStore:
+            return None
+        if store not in loop.idlers:
+            is_reachable = getattr(store, "_is_reachable", lambda life: True)
+            loop.idlers[store] = Idlers(loop, store.table, store._clock, is_reachable)
+        return loop.idlers[store]
+
     def calm(self) -> None:
         """Stop the fault plan, make all disks and the store reliable, and heal the network."""
         self._is_calm = True
@@ -149,6 +165,8 @@ class SimulationRun:
                     self.loop.finish(error)
                 finally:
                     self.finished = True
+                    for idlers in self.loop.idlers.values():
+                        idlers.close()
 
     async def _shut_down(self) -> None:
         self.cluster.resume_all()

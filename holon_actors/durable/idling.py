@@ -1,0 +1,65 @@
+"""Lets a simulation skip the polls that would find nothing, so that it can wait for weeks.
+
+Repeated work that has found nothing returns an `Idle`. Outside of a simulation only its `delay_s`
+counts. The other side is `holon_actors.testing._run.idlers`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol
+
+from holon_actors.storage.store import Store
+
+__all__ = ["Cancellable", "Idle", "Renewal", "park", "sleep"]
+
+
+class Renewal(NamedTuple):
+    """A lease that the simulation renews in place of its engine."""
+
+    key: bytes
+    renewed: Callable[[float], None]  # called with the store's time
+
+
+class Idle(NamedTuple):
+    """The work is due again in `delay_s`, but will find nothing until a row of the store changes or
+    one of these times comes.
+    """
+
+    delay_s: float
+    most_s: float = math.inf
+    timers: Sequence[bytes] = ()  # prefixes of keys that go on with a time
+    watches_leases: bool = False  # the end of a lease is such a time
+    renewal: Renewal | None = None
+
+
+class Cancellable(Protocol):
+    """A planned call."""
+
+    def cancel(self) -> None:
+        """Prevent the call."""
+
+
+def park(store: Store, idle: Idle, took_s: float, wake: Callable[[], None]) -> Cancellable | None:
+    """Have `wake` called when work that took `took_s` may find something again. Returns None if the
+    caller has to wait for `delay_s` as usual.
+    """
+    idlers_of = getattr(asyncio.get_running_loop(), "holon_idlers_of", None)
+    idlers = idlers_of and idlers_of(store)
+    parked: Cancellable | None = idlers and idlers.park(idle, took_s, wake)
+    return parked
+
+
+async def sleep(store: Store, idle: Idle, took_s: float) -> None:
+    """Return when the work is due again."""
+    is_due = asyncio.Event()
+    parked = park(store, idle, took_s, is_due.set)
+    if parked is None:
+        await asyncio.sleep(idle.delay_s)
+        return
+    try:
+        await is_due.wait()
+    finally:
+        parked.cancel()
