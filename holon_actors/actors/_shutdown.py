@@ -90,7 +90,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
     if system._own is not None:
         await _stop_own(system, system._own)
     if system._node is not None:
-        await system._node.close(_ACKNOWLEDGE_S)
+        await system._node.close(0.0 if system._only_asks else _ACKNOWLEDGE_S)
     await _tasks_ended(system)
     await system._handlers.close()
     system._asks.cancel()

@@ -134,6 +134,7 @@ class ActorSystem(SystemBase):
         self._platform: Platform
         self._nobody: ActorRef[Any]
         self._shutdown: asyncio.Future[ShutdownReport] | None = None
+        self._only_asks = False  # it sends nothing that a shutdown would still have to deliver
 
     # --- for users ---
 

@@ -103,7 +103,7 @@ class StoredEntities:
             insecure=access.insecure,
             attach=False,
         ) as system:
-            self._engine._given_system = system
+            self._engine._given_system, system._only_asks = system, True
             with _without_link_warnings():
                 ref = self._engine.ref(entity_type, key)
                 reply = await ref.ask(message, timeout_s, message_id)

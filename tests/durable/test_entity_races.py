@@ -1,12 +1,15 @@
 """Entities at awkward moments: during an activation, a passivation or a shutdown."""
 
 import asyncio
+import enum
+import gc
 from dataclasses import replace
 
 import pytest
 
-from holon_actors import flow
-from holon_actors.durable import Entity
+from holon_actors import AskTimeout, NotInHandler, flow
+from holon_actors.durable import DurableEngine, Entity
+from holon_actors.durable.entities import sends
 from holon_actors.durable.entities.activation import Activation
 from holon_actors.durable.entities.messages import MOVED
 from tests.durable.bank import Account, Balance, Deposit, action, log_of
@@ -162,3 +165,137 @@ async def test_a_jump_of_the_hosts_clock_does_not_delay_a_submitted_job(world):
 
     assert await world.client.job(await account.ask(action(submit))) == 42
     assert world.sim.time() < 5
+
+
+@simulated
+async def test_each_ask_to_a_busy_entity_has_its_own_timeout(world):
+    class Slow(Account):
+        async def receive(self, message, sender):
+            await asyncio.sleep(message)
+
+    async def waited(timeout):
+        with pytest.raises(AskTimeout):
+            await slow.ask(20, timeout)
+        return round(world.sim.time() - began, 1)
+
+    slow = (await host_of(world, Slow)).ref(Slow, "ada")
+    await slow.ask(0)
+    began = world.sim.time()
+    assert await asyncio.gather(*map(waited, (3, 1, 5, 3))) == [3, 1, 5, 3]
+
+
+@simulated
+async def test_asks_to_an_entity_that_is_not_active_share_the_lookup(world, monkeypatch):
+    await host_of(world)
+    reads, read = [], world.client._store.read
+    monkeypatch.setattr(world.client._store, "read", lambda *a: reads.append(a) or read(*a))
+    account = world.client.ref(Account, "ada")
+    replies = await asyncio.gather(*(account.ask(Deposit(1)) for _ in range(50)))
+    assert sorted(replies) == [*range(1, 51)]
+    assert len(reads) < 20
+
+
+@simulated
+async def test_an_ask_follows_a_send_that_the_engine_no_longer_remembers(world, monkeypatch):
+    monkeypatch.setattr(sends, "_REMEMBERED", 2)
+    engine = await host_of(world)
+    accounts = [world.client.ref(Account, key) for key in "abc"]
+    for account in accounts:
+        await engine.ref(Account, account.key).ask(Deposit(1))
+    for account in accounts:
+        await account.send(Deposit(1))
+    for account in accounts:
+        assert await account.ask(Deposit(1)) == 3
+        assert world.client._entities._sends.mark(account._name) is None  # the next one is fast
+
+
+@simulated
+async def test_a_deleted_entity_is_stopped_before_the_next_one_starts(world):
+    calls = []
+
+    class Hooked(Account, idle_timeout=1):
+        def started(self):
+            calls.append("started")
+
+        def stopped(self):
+            calls.append("stopped")
+
+    account = (await host_of(world, Hooked)).ref(Hooked, "ada")
+    for _ in range(2):
+        await account.ask(action(Entity.delete))
+    await asyncio.sleep(2)
+    assert calls == ["started", "stopped"] * 2
+
+
+@simulated
+async def test_a_task_that_outlives_its_turn_cannot_join_a_later_one(world):
+    tasks = []
+
+    async def emit_later(self):
+        await asyncio.sleep(1)
+        self.emit("late")
+
+    account = (await host_of(world)).ref(Account, "ada")
+    await account.ask(action(lambda self: tasks.append(asyncio.create_task(emit_later(self)))))
+    await account.ask(action(lambda self: asyncio.sleep(2)))
+    assert isinstance(tasks[0].exception(), NotInHandler)
+
+
+@simulated
+async def test_a_coroutine_from_a_plain_handler_starts_after_the_earlier_commits(world):
+    async def is_durable(self):
+        return host.find(account._name).commits.is_durable
+
+    engine = await host_of(world)
+    host, account = engine._entities.host, engine.ref(Account, "ada")
+    await account.ask(Deposit(1))
+    asks = account.ask(Deposit(1)), account.ask(action(is_durable))
+    assert await asyncio.gather(*asks) == [2, True]
+
+
+@simulated
+async def test_a_base_exception_fails_its_turn_and_is_not_repeated(world):
+    class Abort(BaseException):
+        pass
+
+    def abort(self):
+        self.state.amount += 1
+        raise Abort
+
+    account = (await host_of(world)).ref(Account, "ada")
+    with pytest.raises(RuntimeError, match="Abort"):
+        await account.ask(action(abort))
+    assert await account.ask(Deposit(0)) == 0
+
+
+@simulated
+async def test_a_member_of_a_string_enum_is_its_text_as_a_key_and_as_an_id(world):
+    Known = enum.StrEnum("Known", ["ada"])
+    await host_of(world)
+    assert await world.client.ref(Account, Known.ada).ask(Deposit(1), id=Known.ada) == 1
+    assert await world.client.ref(Account, "ada").ask(Deposit(1), id="ada") == 1
+
+
+@simulated
+async def test_a_client_that_is_dropped_leaves_no_task(world):
+    await host_of(world)
+    client = DurableEngine(world.sim.store())
+    await client.ref(Account, "ada").ask(Deposit(1))
+    task = client._entities.router._system_task
+    del client
+    gc.collect()
+    await asyncio.sleep(1)
+    assert task.done()
+
+
+@simulated
+async def test_a_client_does_not_wait_for_a_dead_host_when_it_shuts_down(world):
+    node = await world.start(entities=[Account])
+    account = world.client.ref(Account, "ada")
+    await account.ask(Deposit(1))
+    world.sim.crash(node)
+    with pytest.raises(AskTimeout):
+        await account.ask(Deposit(1), timeout=0.1)
+    began = world.sim.time()
+    await world.client.shutdown()
+    assert world.sim.time() - began < 0.1

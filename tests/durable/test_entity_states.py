@@ -10,8 +10,9 @@ from types import new_class
 import pytest
 from pydantic import BaseModel, Field
 
-from holon_actors import ConfigError
-from holon_actors.durable import DurableEngine, Entity, StateUnreadable
+from holon_actors import ConfigError, Request, message
+from holon_actors.durable import DurableEngine, Entity, StateUnreadable, values
+from tests.durable.bank import Balance
 from tests.durable.kit import simulated
 
 
@@ -131,3 +132,29 @@ def test_classes_that_cannot_work_are_rejected_at_once():
     ]:
         with pytest.raises(ConfigError, match=text):
             DurableEngine(":memory:", entities=classes)
+
+
+def test_the_classes_of_events_and_replies_are_known_before_the_first_turn():
+    @dataclass
+    class Opened:
+        by: str
+
+    @dataclass
+    class Receipt:
+        number: int
+
+    @message
+    class Open(Request[Receipt]):
+        pass
+
+    def event_of(key):
+        return Opened(key)
+
+    class Door(Entity[Balance]):
+        def receive(self, message, sender):
+            if isinstance(message, Open):
+                self.emit(event_of(self.key))
+
+    stored = values.dump([Opened("ada"), Receipt(1)], any_class=True)  # by an earlier process
+    DurableEngine(":memory:", entities=[Door])
+    assert values.load(stored) == [Opened("ada"), Receipt(1)]

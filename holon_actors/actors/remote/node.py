@@ -390,7 +390,7 @@ class Node:
         """
         for conversation in self.conversations():
             self.pump(conversation)
-        if not self._idle:
+        if timeout_s and not self._idle:
             self._flushed = self.system.loop.create_future()
             try:
                 async with asyncio.timeout(timeout_s):

@@ -8,7 +8,6 @@ the next message while a commit is in flight.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Awaitable
 from dataclasses import dataclass
@@ -36,16 +35,22 @@ __all__ = ["Activation", "EntityActor", "reused"]
 
 ASKS_MAX = 10_000
 _RETRIES_REMEMBERED = 10_000
-_STOPPED_S = 10.0
-
-_log = logging.getLogger("holon_actors.durable")
 
 
-def reused(message_id: str) -> KeyReused:
+def reused(message_id: str, use: str = "another message") -> KeyReused:
     """Return the error for an id that belongs to another message."""
     error = KeyReused(message_id)
-    error.args = (f"the id {message_id!r} was used for another message",)
+    error.args = (f"the id {message_id!r} was used for {use}",)
     return error
+
+
+def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
+    """Return the response to an ask whose id has been used."""
+    if used.digest != ask.digest:
+        return failed(reused(ask.id or ""))
+    if used.reply is None:
+        return failed(reused(ask.id or "", "a send, which has no reply"))
+    return Reply("ok", used.reply)
 
 
 @dataclass(slots=True, eq=False)
@@ -73,8 +78,8 @@ class Activation:
     def __init__(self, host: EntityHost, kind: EntityType, ledger: Ledger, loaded: Loaded) -> None:
         self.host, self.kind, self.ledger = host, kind, ledger
         self.name, self.number = ledger.name, ledger.head.activation
-        self.turns = Turns(host, kind, self.name, loaded)
         self.commits = Commits(host, ledger, self.drop)
+        self.turns = Turns(host, kind, self.name, loaded, self.commits.durable)
         self.inbox = Inbox(self)
         self.actor: ActorRef[Any] | None = None
         self.used_at = host.link.local_time()
@@ -82,6 +87,7 @@ class Activation:
         self.closed: asyncio.Future[None] = host.link.loop.create_future()
         self._asks: dict[bytes, Turn] = {}  # without a reply yet, by token
         self._ask_count = 0
+        self._follow_inbox = 0  # the asks up to this number came before the last look at the inbox
         self._retried: dict[bytes, int] = {}  # the last attempt of asks that had several
         # The ids of turns that a lookup may have missed: each until its write is committed and the
         # asks that had arrived by then are handled.
@@ -139,14 +145,18 @@ class Activation:
         """Handle an ask, without a task if nothing has to be waited for."""
         turns = self.turns
         is_ready = turn.lookup is None or turn.lookup.done()
-        if turns.is_async or not turns.is_started or turn.ask.after_sends or not is_ready:
+        if turns.is_async or not turns.is_started or self._needs_inbox(turn) or not is_ready:
             return self._take_later(turn)
         return self._handle(turn)
+
+    def _needs_inbox(self, turn: Turn) -> bool:
+        return turn.ask.after_sends and turn.number > self._follow_inbox
 
     async def _take_later(self, turn: Turn) -> None:
         if turn.lookup is not None:
             await turn.lookup
-        if turn.ask.after_sends:
+        if self._needs_inbox(turn):
+            self._follow_inbox = self._ask_count
             await self.inbox.handle_all()
         if not await self.ready_for_turn():
             return
@@ -166,10 +176,7 @@ class Activation:
             self._answer(turn, MOVED, is_owner=False)
             return None
         if (used := self._earlier_use(turn)) is not None:
-            is_same = used.digest == ask.digest and used.reply is not None
-            self._reply(
-                turn, Reply("ok", used.reply or b"") if is_same else failed(reused(ask.id or ""))
-            )
+            self._reply(turn, _first_reply(ask, used))
             return None
         outcome = self.turns.handle(
             partial(load_ask, ask.data, self.kind.cls), ask.sender, has_caller=True
@@ -181,7 +188,7 @@ class Activation:
 
     def _is_given_up(self, turn: Turn) -> bool:
         """Return whether the caller has stopped waiting."""
-        if all(each.done() for each in turn.waiting):
+        if turn.waiting[-1].done() and all(each.done() for each in turn.waiting):
             return True
         if turn.deadline is None:
             return False
@@ -274,18 +281,10 @@ class Activation:
             self.commits.after_commit(answered.set_result)
             await asyncio.shield(answered)
         if await self.commits.durable():
-            await self._call_stopped()
+            await self.turns.stop()
             self.ledger.own(None)
             await self.commits.durable()
         self.drop()
-
-    async def _call_stopped(self) -> None:
-        """Call the hook with a time limit, as the entity takes no message in the meantime."""
-        try:
-            async with asyncio.timeout(_STOPPED_S):
-                await self.turns.stop()
-        except TimeoutError:
-            _log.warning("%s: stopped() is cancelled after %g s", self.name, _STOPPED_S)
 
     def drop(self) -> None:
         """Forget the entity without another write. Its callers look for the owner again."""

@@ -61,7 +61,6 @@ class Effects:
     def emit(self, event: object) -> None:
         """See `Entity.emit`."""
         self.events.append(values.dump(event, any_class=True))
-        values.allow_type(type(event))
 
     def remind(
         self,
@@ -73,10 +72,10 @@ class Effects:
     ) -> None:
         """See `Entity.remind`."""
         check_id("remind(name)", name)
-        if (after is None and at is None and every is None) or None not in (after, at):
-            raise ConfigError(
-                f"remind({name!r}): give after=, at= or every=, but not the first two"
-            )
+        if after is None and at is None and every is None:
+            raise ConfigError(f"remind({name!r}) needs a time: give after=, at= or every=")
+        if after is not None and at is not None:
+            raise ConfigError(f"remind({name!r}): give either after= or at=, not both")
         every_s = None if every is None else seconds_of("remind(every)", every)
         after_s = every_s if after is None else seconds_of("remind(after)", after, zero=True)
         if at is not None:

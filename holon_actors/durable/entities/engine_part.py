@@ -29,6 +29,7 @@ class Entities:
     ) -> None:
         self.types = types_of(classes)
         self.host: EntityHost | None = None
+        self.host_router: Router | None = None  # on the event loop of the running engine
         self._engine = engine
         check_integer("DurableEngine(max_active)", max_active, 1)
         self._max_active = max_active
@@ -50,7 +51,8 @@ class Entities:
         """Host the entities, if there are any. Call this before the lease is written."""
         if self.types:
             self.host = EntityHost(self._engine, host, self.types, self._max_active)
-            self._router_of(jobs).host = self.host
+            self.host_router = self._router_of(jobs)
+            self.host_router.host = self.host
             host.duties += self.host.duties
             await self.host.start(self._engine.system)
 
@@ -70,5 +72,5 @@ class Entities:
         """Stop hosting at once."""
         if self.host is not None:
             self.host.abort()
-            for router in tuple(self._routers.values()):
-                router.host = None
+        if self.host_router is not None:
+            self.host_router.host = self.host_router = None

@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin, overlo
 
 from holon_actors.actors import MessageUnhandled, NotInHandler, Request, message
 from holon_actors.durable.current import current_engine
-from holon_actors.durable.entities.effects import Effects
+from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.refs import ASK_TIMEOUT_S, EntityRef, bound_ref
 from holon_actors.durable.new_jobs import check_id
 from holon_actors.flows.durations import Duration, seconds_of
@@ -158,9 +158,11 @@ class Entity(Generic[S]):
         self._turn("delete").is_deleted = True
 
     def _turn(self, verb: str) -> Effects:
-        if self._effects is None:
+        effects, own = self._effects, current_turn.get()
+        # A task that an earlier turn has left behind is no part of the turn that runs now.
+        if effects is None or (own is not None and not own.is_open):
             raise NotInHandler(self.ref(self.key)._name, verb)
-        return self._effects
+        return effects
 
     # --- not committed with the turn ---
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from holon_actors.actors import Request, message
+from dataclasses import dataclass
+
+from holon_actors.actors import Request, message, register_message
 from holon_actors.durable.stored_errors import dump_error
 
 __all__ = ["MOVED", "Activate", "AskEntity", "Reply", "failed"]
 
 
-@message(name="holon.entities.Reply")
+@dataclass(slots=True)
 class Reply:
     """A host's response."""
 
@@ -33,7 +35,7 @@ class Activate(Request[Reply]):
     key: str
 
 
-@message(name="holon.entities.Ask")
+@dataclass(slots=True)
 class AskEntity(Request[Reply]):
     """One attempt of an ask. Any other activation than the addressed one drops it."""
 
@@ -49,3 +51,8 @@ class AskEntity(Request[Reply]):
     job: str | None = None
     sender: tuple[str, str] | None = None
     after_sends: bool = False  # stored messages of the caller come first
+
+
+# Each ask makes one of both, and a frozen `@message` takes several times as long to make.
+register_message(Reply, name="holon.entities.Reply")
+register_message(AskEntity, name="holon.entities.Ask")

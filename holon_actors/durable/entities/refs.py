@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
-from typing import TYPE_CHECKING, Any, TypeVar, get_args, get_origin, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import Request, register_message
 from holon_actors.durable import values
@@ -25,7 +25,6 @@ from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
     from holon_actors.durable.engine import DurableEngine
-    from holon_actors.durable.entities.router import Router
 
 __all__ = ["ASK_TIMEOUT_S", "EntityRef", "allow_reply", "bound_ref", "refs_in"]
 
@@ -112,15 +111,13 @@ class EntityRef:
         if timeout_s is not None and not is_default:
             timeout_s = seconds_of("ask(timeout)", timeout_s)
         if message_id is not None:
-            check_id("ask(id)", message_id)
+            message_id = checked_text("ask(id)", message_id)
         allow_reply(message.__class__)
         limit_s: Any = timeout_s
         if isinstance(active_probe.get(), Recorder):
             return self._as_step("ask", message, None if is_default else limit_s, message_id)
-        return _routed(
-            self._engine,
-            lambda router: router.ask(self._name, message, limit_s, message_id, sender),
-        )
+        name = Name(self.type, self.key)
+        return _routed(self._engine, "ask", name, message, limit_s, message_id, sender)
 
     async def send(self, message: object, id: str | None = None) -> None:  # noqa: A002
         """Store a message for the entity, and return once it is durable. No host has to be running.
@@ -136,7 +133,7 @@ class EntityRef:
         if isinstance(active_probe.get(), Recorder):
             await self._as_step("send", message, None, id)
         else:
-            await _routed(self._engine, lambda router: router.send(self._name, message, id))
+            await _routed(self._engine, "send", self._name, message, id)
 
     async def history(self, after: int = 0) -> AsyncIterator[tuple[int, Any]]:
         """Yield the number and the value of each event that the entity has emitted, from the one
@@ -165,31 +162,46 @@ register_message(EntityRef, name="holon.EntityRef")
 
 def bound_ref(entity_type: str, key: str, engine: DurableEngine | None) -> EntityRef:
     """Return a reference that uses an engine. Raises `ConfigError` for an invalid key."""
-    check_id(f"{entity_type}.ref(key)", key)
-    ref = EntityRef(entity_type, key)
+    ref = EntityRef(entity_type, checked_text(f"{entity_type}.ref(key)", key))
     vars(ref)["_bound"] = engine
     return ref
 
 
-async def _routed(engine: DurableEngine, call: Callable[[Router], Coroutine[Any, Any, R]]) -> R:
-    """Make a call on the event loop of a running engine, which has its activations and its
+def checked_text(setting: str, text: str) -> str:
+    """Return a key or an id as a plain `str`, which a member of a `StrEnum` is not."""
+    check_id(setting, text)
+    return str.__str__(text)
+
+
+async def _routed(engine: DurableEngine, verb: Literal["ask", "send"], *arguments: Any) -> Any:
+    """Call the router on the event loop of a running engine, which has its activations and its
     links.
     """
-
-    async def there() -> R:
-        return await call(engine._entities.router)
-
-    own = engine._own_jobs
-    is_running = engine._state in ("running", "draining")
     try:
-        if own is None or not is_running or own.link.loop is asyncio.get_running_loop():
-            return await call(engine._entities.router)
-        if engine._pid != os.getpid() or not own.link.loop.is_running():
-            return await there()
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(there(), own.link.loop))
+        router = engine._entities.host_router
+        if router is not None and router.link.loop is asyncio.get_running_loop():
+            return await getattr(router, verb)(*arguments)
+        loop = _other_loop(engine)
+        call = _call_router(engine, verb, arguments)
+        if loop is None:
+            return await call
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, loop))
     except Exception as error:
         mark_as_of_entity(error)
         raise
+
+
+async def _call_router(engine: DurableEngine, verb: str, arguments: tuple[Any, ...]) -> Any:
+    return await getattr(engine._entities.router, verb)(*arguments)
+
+
+def _other_loop(engine: DurableEngine) -> asyncio.AbstractEventLoop | None:
+    """Return the event loop on which an engine runs in this process, unless it is this one."""
+    own = engine._own_jobs
+    if own is None or engine._state not in ("running", "draining") or engine._pid != os.getpid():
+        return None
+    loop = own.link.loop
+    return loop if loop.is_running() and loop is not asyncio.get_running_loop() else None
 
 
 def refs_in(value: Any) -> Iterator[EntityRef]:

@@ -5,11 +5,13 @@ moves.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import nullcontext
+import weakref
+from collections.abc import AsyncIterator
+from contextlib import nullcontext, suppress
+from contextvars import copy_context
 from dataclasses import dataclass, field
-from functools import partial
 from hashlib import blake2b
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors import (
@@ -19,6 +21,7 @@ from holon_actors.actors import (
     ActorSystem,
     AskDeadlock,
     AskTimeout,
+    MailboxFull,
     NodeUnreachable,
 )
 from holon_actors.durable import values
@@ -27,8 +30,9 @@ from holon_actors.durable.entities.activation import reused
 from holon_actors.durable.entities.effects import current_turn
 from holon_actors.durable.entities.messages import MOVED, Activate, AskEntity, Reply
 from holon_actors.durable.entities.placement import HostInfo, Hosts
-from holon_actors.durable.entities.refs import EntityRef
+from holon_actors.durable.entities.refs import refs_in
 from holon_actors.durable.entities.sends import RecentSends
+from holon_actors.durable.entities.waits import Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.link import POLL_S, StoreLink
 from holon_actors.durable.rows import entity_layouts, keys
@@ -42,7 +46,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.engine import DurableEngine
     from holon_actors.durable.entities.host import EntityHost
 
-__all__ = ["Router"]
+__all__ = ["Router", "client_system"]
 
 _REMEMBERED = 10_000  # routes
 _MARK_S = 60.0  # for which a row outlasts the timeout of its caller
@@ -63,14 +67,22 @@ class _Search:
 
     name: Name
     data: bytes
-    attempt: Callable[[int, bytes, bytes, int, float | None], AskEntity]  # has the other fields
-    limit: asyncio.Timeout
-    patience_s: float  # for which it waits while there is no host, or its host is unreachable
+    id: str | None
+    digest: bytes
+    job: str | None
+    sender: tuple[str, str] | None
+    after_sends: bool
+    deadline: float  # by the clock of the event loop
     doing: str = "waiting for its turn or for the store"
     without_host_since: float | None = None
     # By engine: the end of its lease when it was first found unreachable.
     unreachable: dict[str, float] = field(default_factory=dict)
     last: AskEntity | None = None
+
+    @property
+    def patience_s(self) -> float:
+        """The time for which it waits while there is no host, or its host is unreachable."""
+        return 0.0 if self.job is None else _PATIENCE_IN_JOB_S
 
     def has_tried(self, activation: int) -> bool:
         """Return whether the last attempt has addressed this activation."""
@@ -86,8 +98,9 @@ class Router:
         self._engine = engine
         self._sends = sends
         self._routes: dict[Name, _Route] = {}
-        self._hosts, self._hosts_at = Hosts(()), float("-inf")
-        self._own_system: asyncio.Future[ActorSystem] | None = None
+        self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set at its end
+        self._deadlines, self._remote_calls = Deadlines(link.loop), RemoteCalls(link)
+        self._own_system: ActorSystem | None = None
         self._system_task: asyncio.Task[None] | None = None
 
     # --- asks ---
@@ -108,22 +121,30 @@ class Router:
             deadlock.args = (str(deadlock).replace("use tell", "use self.send"),)
             raise deadlock
         sends = self._sends.mark(name)
-        attempt = partial(
-            AskEntity,
-            *name,
-            id=message_id,
-            digest=b"" if message_id is None else _digest_of(message),
-            job=job,
-            sender=None if sender is None else (sender.type, sender.key),
-            after_sends=job is not None or sends is not None or self._sends.by_others(name),
+        search = _Search(
+            name,
+            values.dump(message),
+            message_id,
+            b"" if message_id is None else _digest_of(message),
+            job,
+            None if sender is None else (sender.type, sender.key),
+            job is not None or sends is not None or self._sends.by_others(name),
+            inf if timeout_s is None else self.link.loop.time() + timeout_s,
         )
-        limit, patience_s = asyncio.timeout(timeout_s), 0.0 if job is None else _PATIENCE_IN_JOB_S
-        search = _Search(name, values.dump(message), attempt, limit, patience_s)
         try:
-            async with limit:
-                reply = await self._deliver(search)
+            reply = MOVED
+            if self.host is not None and (local := self.host.find(name)) is not None:
+                first = local.ask(self._next_attempt(search, local.number))
+                self._deadlines.add(first, search.deadline)
+                try:
+                    reply = await first
+                finally:
+                    self._deadlines.remove(first)
+            if reply.status == "moved":
+                async with asyncio.timeout_at(None if timeout_s is None else search.deadline):
+                    reply = await self._deliver(search)
         except TimeoutError:
-            if not limit.expired() or timeout_s is None:
+            if timeout_s is None:
                 raise
             doing = self.link.failure and f"the store is unavailable: {self.link.failure}"
             late = AskTimeout(name, type(message).__name__, timeout_s, 0, doing or search.doing)
@@ -138,6 +159,8 @@ class Router:
     async def _deliver(self, search: _Search) -> Reply:
         """Make attempts until one has a reply."""
         name, tries = search.name, 0
+        if (lookup := self._lookups.get(name)) is not None:
+            await lookup.wait()  # its result is likely to serve this ask too
         while True:
             if self.host is not None and (local := self.host.find(name)) is not None:
                 reply = await local.ask(self._next_attempt(search, local.number))
@@ -147,7 +170,7 @@ class Router:
                 if local.is_closing:
                     await asyncio.shield(local.closed)
                 continue
-            found = self._routes.get(name) or await self._find(search)
+            found = self._routes.get(name) or await self._look_up(search)
             if isinstance(found, _Route):
                 ask = self._next_attempt(search, found.activation)
                 found = await self._call(search, found.host, ask)
@@ -159,10 +182,14 @@ class Router:
             tries += 1
 
     def _next_attempt(self, search: _Search, activation: int) -> AskEntity:
-        last, deadline = search.last, search.limit.when()
-        left_s = None if deadline is None else deadline - self.link.loop.time()
+        last = search.last
+        left_s = None if search.deadline == inf else search.deadline - self.link.loop.time()
         token, number = (self._mark(left_s), 0) if last is None else (last.token, last.attempt + 1)
-        search.last = search.attempt(activation, search.data, token, number, left_s)
+        search.last = AskEntity(
+            *search.name,
+            *(activation, search.data, token, number, left_s, search.id, search.digest),
+            *(search.job, search.sender, search.after_sends),
+        )
         return search.last
 
     def _mark(self, timeout_s: float | None) -> bytes:
@@ -171,11 +198,18 @@ class Router:
         expires = keys.time(self.link.in_seconds(seconds))
         return entity_layouts.MARKS + expires + keys.number(self.link.stamp())
 
+    async def _look_up(self, search: _Search) -> _Route | Reply:
+        lookup = self._lookups.setdefault(search.name, asyncio.Event())
+        try:
+            return await self._find(search)
+        finally:
+            lookup.set()
+            if self._lookups.get(search.name) is lookup:
+                del self._lookups[search.name]
+
     async def _find(self, search: _Search) -> _Route | Reply:
         """Return the route to an entity's activation, which is made if there is none."""
-        name = search.name
-        began = self.link.local_time()
-        last = search.last
+        name, last = search.name, search.last
         marks = [] if last is None else [last.token if last.id is None else name.id_key(last.id)]
         ranges = [keys.only(name.head), keys.under(keys.LEASES), *map(keys.only, marks)]
         snapshot = await self.link.read(ranges)
@@ -184,8 +218,7 @@ class Router:
             if last is not None and used.digest == last.digest and used.reply is not None:
                 return Reply("ok", used.reply)  # an earlier attempt was applied
         head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
-        hosts = self._hosts = Hosts(Lease.of(row.value) for row in leases)
-        self._hosts_at = began
+        hosts = Hosts(Lease.of(row.value) for row in leases)
         self._check_hosts(search, hosts, head, snapshot.now)
         owner = hosts.by_engine.get(head.owner or "")
         if owner is not None and not search.has_tried(head.activation) and not self._is_here(owner):
@@ -246,34 +279,13 @@ class Router:
             return await self.host.take(request, is_for_turn=_asking_entity() is not None)
         reason = "its owner has no `bind`: give that engine system=ActorSystem(bind=...)"
         if host.address is not None:
-            response = await self._call_remote(host.engine, host.address, request)
+            call = _response(self._system().ref(host.address), request)
+            response = await self._remote_calls.response(host.engine, call)
             if isinstance(response, Reply):
                 return response
             reason = response.reason
         await self._note_unreachable(search, host.engine, reason)
         return MOVED
-
-    async def _call_remote(
-        self, engine: str, address: str, request: Activate | AskEntity
-    ) -> Reply | NodeUnreachable:
-        call = self.link.loop.create_task(_response((await self._system()).ref(address), request))
-        try:
-            while not (await asyncio.wait([call], timeout=2 * POLL_S))[0]:
-                if await self._lease_of(engine) is None and not call.done():
-                    return MOVED  # a frozen process keeps its connections
-            return call.result()
-        finally:
-            call.cancel()
-
-    async def _lease_of(self, engine: str) -> float | None:
-        """Return the end of a host's lease, from a recent read. None if it has none."""
-        began = self.link.local_time()
-        if began - self._hosts_at >= POLL_S:
-            self._hosts_at = began
-            (rows,) = (await self.link.read([keys.under(keys.LEASES)])).rows
-            self._hosts = Hosts(Lease.of(row.value) for row in rows)
-        found = self._hosts.by_engine.get(engine)
-        return None if found is None else found.until
 
     async def _note_unreachable(self, search: _Search, engine: str, reason: str) -> None:
         """Raise `NodeUnreachable` if a host has renewed its lease since it was found unreachable.
@@ -289,17 +301,17 @@ class Router:
         if lease.until > search.unreachable.setdefault(engine, lease.until) + patience_s:
             raise NodeUnreachable(search.name, f"{reason}; that engine is running, so send() works")
 
-    async def _system(self) -> ActorSystem:
-        system = self._engine._system_for_asks()
-        if system is not None:
-            return system
-        if self._own_system is None:
-            self._own_system = self.link.loop.create_future()
-            self._system_task = self.link.loop.create_task(_keep_system(self._own_system))
-        return await asyncio.shield(self._own_system)
+    def _system(self) -> ActorSystem:
+        system = self._engine._system_for_asks() or self._own_system
+        if system is None:
+            system = self._own_system = client_system()
+            task = self._system_task = self.link.loop.create_task(_keep_running(system))
+            weakref.finalize(self, _cancel_soon, task).atexit = False  # needs no shutdown
+        return system
 
     async def close(self) -> None:
         """Shut down the actor system that asks have started, if any."""
+        self._deadlines.close()
         task, self._system_task, self._own_system = self._system_task, None, None
         if task is not None:
             task.cancel()
@@ -308,7 +320,8 @@ class Router:
     def _value_of(self, data: bytes) -> Any:
         value = values.load_as(data, Any)
         if b"EntityRef" in data:
-            _bind_refs(value, self._engine, set())
+            for ref in refs_in(value):
+                vars(ref)["_bound"] = self._engine
         return value
 
     # --- stored messages and histories ---
@@ -363,7 +376,7 @@ async def _response(host: ActorRef[Any], request: Activate | AskEntity) -> Reply
         return await host.ask(request, float("inf"))
     except NodeUnreachable as error:
         return error
-    except ActorStopped:
+    except (ActorStopped, MailboxFull):  # of the link; that of an entity is in a `Reply`
         return MOVED
 
 
@@ -373,32 +386,25 @@ def _asking_entity() -> Name | None:
     return turn.entity if turn is not None and turn.is_open else None
 
 
-async def _keep_system(started: asyncio.Future[ActorSystem]) -> None:
-    """Run an actor system until the task is cancelled, as it is when its event loop ends."""
-    async with ActorSystem("entity-client") as system:
-        started.set_result(system)
+def client_system() -> ActorSystem:
+    """Start an actor system for nothing but asks to entities, on the running event loop."""
+    system = ActorSystem("entity-client", attach=False)
+    system._only_asks = True
+    copy_context().run(lambda: system.loop)  # starts it, but not as the system of the caller
+    return system
+
+
+async def _keep_running(system: ActorSystem) -> None:
+    """Shut a system down when the task is cancelled, as it is when its event loop ends."""
+    async with system:
         await asyncio.get_running_loop().create_future()
+
+
+def _cancel_soon(task: asyncio.Task[None]) -> None:
+    with suppress(RuntimeError):  # the event loop is closed
+        task.get_loop().call_soon_threadsafe(task.cancel)
 
 
 def _digest_of(message: object) -> bytes:
     kind = type(message).__name__.encode()
     return blake2b(kind + value_digest(message), digest_size=16).digest()
-
-
-def _bind_refs(value: Any, engine: DurableEngine, seen: set[int]) -> None:
-    """Let the references in a reply use the engine that has received it."""
-    if isinstance(value, EntityRef):
-        vars(value)["_bound"] = engine
-        return
-    if isinstance(value, str | bytes | int | float | type) or value is None or id(value) in seen:
-        return
-    seen.add(id(value))
-    if isinstance(value, dict):
-        parts = [*value, *value.values()]
-    elif isinstance(value, list | tuple | set | frozenset):
-        parts = [*value]
-    else:
-        names = getattr(value, "__dataclass_fields__", None) or getattr(value, "__dict__", ())
-        parts = [getattr(value, name, None) for name in names]
-    for part in parts:
-        _bind_refs(part, engine, seen)

@@ -20,9 +20,10 @@ class RecentSends:
     """Only an ask that follows a send has to look at the inbox, which costs a read."""
 
     def __init__(self) -> None:
-        self._last: dict[Name, int] = {}  # the number of the last send
+        # The number of the last send, or None once an ask has followed it.
+        self._last: dict[Name, int | None] = {}
         self._count = 0
-        self._has_forgotten = False  # from then on, every ask looks
+        self._forgotten: int | None = None  # stands for the last send to all other entities
         self._lock = threading.Lock()
 
     def note(self, name: Name) -> None:
@@ -31,21 +32,29 @@ class RecentSends:
             _used.set((self, *used)[:_ENGINES_REMEMBERED])
         with self._lock:
             self._count += 1
-            if len(self._last) >= _REMEMBERED:
-                self._has_forgotten = True
-                self._last.clear()
-            self._last[name] = self._count
+            self._remember(name, self._count)
+
+    def _remember(self, name: Name, mark: int | None) -> None:
+        if len(self._last) >= _REMEMBERED and name not in self._last:
+            self._forgotten = self._count
+            self._last.clear()
+        self._last[name] = mark
 
     def mark(self, name: Name) -> int | None:
         """Return None if an ask need not look at the inbox, and else a mark for `handled`."""
-        return self._last.get(name, 0 if self._has_forgotten else None)
+        return self._last.get(name, self._forgotten)
 
     def by_others(self, name: Name) -> bool:
         """Return whether the current task may have sent to an entity through another engine."""
-        return any(each is not self and each.mark(name) is not None for each in _used.get())
+        used = _used.get()
+        return bool(used) and any(each is not self and each.mark(name) is not None for each in used)
 
     def handled(self, name: Name, mark: int) -> None:
         """Note that an ask with this mark has got its reply."""
         with self._lock:
-            if self._last.get(name) == mark:
+            if self.mark(name) != mark:
+                return
+            if self._forgotten is None:
                 del self._last[name]
+            else:
+                self._remember(name, None)

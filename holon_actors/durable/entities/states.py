@@ -14,10 +14,10 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache
-from types import UnionType
+from types import CodeType, FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
 
@@ -27,6 +27,7 @@ from holon_transports.errors import CodecError
 
 from holon_actors.durable import values
 from holon_actors.durable.entities.entity import Entity
+from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.durable.rows.layouts import pack, unpack
@@ -369,8 +370,48 @@ def _needs(where: str, hook: Callable[..., Any]) -> dict[str, Resource[Any]]:
 
 @cache
 def allow_classes_of(cls: Any) -> None:
-    """Allow the classes that the state of an entity and the hints of its `receive` name."""
+    """Allow the classes that the state of an entity and the hints of its `receive` name, the
+    replies to its messages, and its events.
+
+    The last two are taken from its code, and not from the values that occur, so that a process
+    which has just started can read all that an earlier one has stored.
+    """
     needed = needs_of(cls.receive)
     hints = [hint for name, hint in hints_of(cls.receive).items() if name not in needed]
     for hint in (cls._state_class, *hints):
         values.allow_type(hint)
+    names, classes = _named_in(cls)
+    for each in (*hinted_classes(hints), *classes):
+        allow_reply(each)
+    for each in classes if "emit" in names else ():
+        values.allow_type(each)
+
+
+def _named_in(cls: type) -> tuple[set[str], list[Any]]:
+    """Return the names and the classes that the methods of an entity use, also through the
+    functions of their modules.
+    """
+    own = [base for base in cls.__mro__ if base not in Entity.__mro__]
+    modules = {base.__module__ for base in own}
+    pending = [getattr(each, "__func__", each) for base in own for each in vars(base).values()]
+    names, found = set[str](), dict[Any, None]()
+    for each in pending:
+        if issubclass(type(each), type):  # `isinstance` would load a lazy proxy
+            found[each] = None
+        elif type(each) is FunctionType and each.__module__ in modules and each not in found:
+            found[each], used = None, [*_names_in(each.__code__)]
+            names.update(used)
+            reached = [each.__globals__.get(name) for name in used]
+            for cell in each.__closure__ or ():
+                with suppress(ValueError):  # it is empty
+                    reached.append(cell.cell_contents)
+            imported = [vars(module) for module in reached if type(module) is ModuleType]
+            pending += [*reached, *(module.get(name) for module in imported for name in used)]
+    return names, [each for each in found if isinstance(each, type)]
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names_in(constant)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from inspect import isawaitable, iscoroutinefunction
+from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["Handled", "Turns"]
 
 _SLOW_TURN_S = 30.0
+_STOPPED_S = 10.0
 _NOT_AWAITABLE = frozenset({int, str, bool, float, list, dict, tuple, type(None)})
 
 _log = logging.getLogger("holon_actors.durable")
@@ -40,15 +41,25 @@ Outcome = Handled | Exception
 
 
 class Turns:
-    """An instance of an entity class. After a failed turn there is a new one."""
+    """An instance of an entity class. After a failed turn there is a new one. `durable` waits
+    until the turns so far are committed.
+    """
 
-    def __init__(self, host: EntityHost, kind: EntityType, name: Name, loaded: Loaded) -> None:
+    def __init__(
+        self,
+        host: EntityHost,
+        kind: EntityType,
+        name: Name,
+        loaded: Loaded,
+        durable: Callable[[], Awaitable[bool]],
+    ) -> None:
         self.is_async = iscoroutinefunction(kind.cls.receive)
         self.state = kind.dump(*loaded)  # after the last turn that succeeded
-        self._host, self._kind, self._name = host, kind, name
+        self._host, self._kind, self._name, self._durable = host, kind, name, durable
         self._loaded: Loaded | None = loaded
         self._unknown = loaded.unknown
         self._instance: Entity[Any] | None = None
+        self._deleted: Entity[Any] | None = None  # until its `stopped` is called
 
     @property
     def is_started(self) -> bool:
@@ -57,6 +68,7 @@ class Turns:
 
     async def start(self) -> Exception | None:
         """Make an instance and call its `started`. Returns the error of that, or None."""
+        await self.stop()
         loaded, self._loaded = self._loaded, None
         try:
             instance = self._kind.cls()
@@ -65,19 +77,29 @@ class Turns:
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
             await self._host.resources_of(self._kind, "receive")  # opens them
-        except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001
+        except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
         self._instance = instance
         return None
 
     async def stop(self) -> None:
-        """Call `stopped`, if there is an instance."""
-        instance, self._instance = self._instance, None
+        """Call `stopped`, if there is an instance. It has a time limit, as the entity takes no
+        message in the meantime.
+        """
+        instance = self._deleted if self._instance is None else self._instance
+        self._instance = self._deleted = None
+        if instance is None:
+            return
+        limit = asyncio.timeout(_STOPPED_S)
         try:
-            if instance is not None:
+            async with limit:
                 await self._hook(instance, "stopped", {})
-        except Exception:  # noqa: BLE001  # nobody waits for it
-            _log.exception("%s: stopped() has failed", self._name)
+        except BaseException as error:  # noqa: BLE001  # nobody waits for it
+            failure = self._error_of(error, "stopped")
+            if limit.expired():
+                _log.warning("%s: stopped() is cancelled after %g s", self._name, _STOPPED_S)
+            else:
+                _log.error("%s: stopped() has failed", self._name, exc_info=failure)
 
     async def _hook(self, instance: Entity[Any], hook: str, resources: dict[str, Any]) -> None:
         if getattr(type(instance), hook) is getattr(Entity, hook):
@@ -114,7 +136,7 @@ class Turns:
             if type(reply) not in _NOT_AWAITABLE and isawaitable(reply):
                 return self._finish_later(instance, effects, reply, type(message), has_caller)
             return self._finish(instance, effects, reply if has_caller else None)
-        except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001
+        except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
         finally:
             current_turn.set(None)
@@ -140,9 +162,13 @@ class Turns:
         current_engine.set(self._host.owner)
         warning = self._host.link.loop.call_later(_SLOW_TURN_S, self._warn_of_slow_turn, handled)
         try:
+            # A plain `def`, such as that of a decorator, may have returned the coroutine.
+            if not self.is_async and iscoroutine(reply) and not await self._durable():
+                reply.close()
+                return self._roll_back(instance, effects, HandlerCancelled(self._name, "receive"))
             result = await reply
             return self._finish(instance, effects, result if has_caller else None)
-        except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001
+        except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
         finally:
             warning.cancel()
@@ -158,6 +184,7 @@ class Turns:
         if effects.is_deleted:
             self._instance, self._loaded, self._unknown = None, self._kind.new_state(), {}
             self.state = self._kind.dump(*self._loaded)
+            self._deleted, instance.state = instance, self._kind.new_state().state
             return Handled(data, None, effects)
         before, self.state = self.state, self._kind.dump(instance.state, self._unknown)
         return Handled(data, None if self.state == before else self.state, effects)
@@ -173,6 +200,10 @@ class Turns:
             return error
         if isinstance(error, SystemExit):
             return HandlerExited(self._name, hook, error)
+        if isinstance(error, KeyboardInterrupt | GeneratorExit):
+            raise error
+        if not isinstance(error, asyncio.CancelledError):
+            return RuntimeError(f"{self._name}: {hook}() has raised {error!r}")
         task = asyncio.current_task()
         if task is not None and task.cancelling():
             raise error

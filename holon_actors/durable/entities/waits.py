@@ -1,0 +1,107 @@
+"""Ends the waits of asks, with one timer for all of them instead of one for each."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from contextvars import Context
+from math import inf
+from typing import TypeVar
+
+from holon_actors.durable.entities.messages import MOVED, Reply
+from holon_actors.durable.entities.placement import Hosts
+from holon_actors.durable.link import POLL_S, StoreLink
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.layouts import Lease
+
+__all__ = ["Deadlines", "RemoteCalls"]
+
+T = TypeVar("T")
+
+_PRECISION_S = 0.01
+_LEASE_CHECK_S = 2 * POLL_S
+
+
+class Deadlines:
+    """The deadlines of the asks that wait for an activation on this event loop."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._waiting: dict[asyncio.Future[Reply], float] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = inf
+
+    def add(self, reply: asyncio.Future[Reply], deadline: float) -> None:
+        """Have a future fail with `TimeoutError` at a time, unless it is removed before."""
+        self._waiting[reply] = deadline
+        if deadline < self._timer_at:
+            self._set_timer(deadline)
+
+    def remove(self, reply: asyncio.Future[Reply]) -> None:
+        """Forget a future."""
+        del self._waiting[reply]
+
+    def close(self) -> None:
+        """Cancel the timer, unless an ask needs it."""
+        self._set_timer(min(self._waiting.values(), default=inf))
+
+    def _set_timer(self, at: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        # The timer belongs to no caller, so it gets none of their contexts.
+        self._timer = None if at == inf else self._loop.call_at(at, self._expire, context=Context())
+        self._timer_at = at
+
+    def _expire(self) -> None:
+        now, first = max(self._loop.time(), self._timer_at), inf
+        for reply, deadline in self._waiting.items():
+            if deadline > now:
+                first = min(first, deadline)
+            elif not reply.done():
+                reply.set_exception(TimeoutError())
+        self._set_timer(max(first, now + _PRECISION_S))
+
+
+class RemoteCalls:
+    """The calls that wait for other hosts. A frozen process keeps its connections, so only the loss
+    of its lease shows that no response will come.
+    """
+
+    def __init__(self, link: StoreLink) -> None:
+        self._link = link
+        self._calls: dict[asyncio.Timeout, str] = {}  # with the engine that is called
+        self._check: asyncio.TimerHandle | asyncio.Task[None] | None = None
+
+    async def response(self, engine: str, call: Awaitable[T]) -> T | Reply:
+        """Return the result of a call, or "moved" once its host has no lease."""
+        limit = asyncio.timeout(None)
+        try:
+            async with limit:
+                self._calls[limit] = engine
+                if self._check is None:
+                    self._check_later()
+                return await call
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            return MOVED
+        finally:
+            self._calls.pop(limit, None)
+            if not self._calls and self._check is not None:
+                self._check.cancel()
+                self._check = None
+
+    def _check_later(self) -> None:
+        self._check = self._link.loop.call_later(_LEASE_CHECK_S, self._start_check)
+
+    def _start_check(self) -> None:
+        self._check = self._link.loop.create_task(self._check_leases())
+
+    async def _check_leases(self) -> None:
+        earlier = dict(self._calls)  # the host of a later call may be newer than the read
+        (rows,) = (await self._link.read([keys.under(keys.LEASES)], patient=True)).rows
+        alive = Hosts(Lease.of(row.value) for row in rows).by_engine
+        for limit, engine in earlier.items():
+            if engine not in alive and limit in self._calls and limit.when() is None:
+                limit.reschedule(self._link.loop.time())
+        self._check_later()
