@@ -53,22 +53,22 @@ def write_texts(directory, encoding="utf-8"):
 
 def test_splitting_loses_no_word():
     text = "A title\n\n" + "word " * 250 + "\n\nThe end"
-    passages = split("ada", "long", text).passages
+    passages = split("long", text).passages
     assert [len(each.split()) for each in passages] == [2, 100, 100, 52]
     assert " ".join(passages).split() == text.split()
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
 async def test_files_are_found_by_their_words(encoding, tmp_path, without_model):
-    assert await ingest(write_texts(tmp_path, encoding)) == {"documents": 3, "passages": 3}
+    assert ingest(write_texts(tmp_path, encoding)) == {"documents": 3, "passages": 3}
     (hit,) = await search("crème", limit=1)
     assert hit.text == TEXTS["café.txt"]
 
 
-async def test_files_that_cannot_be_read_are_skipped_and_named(tmp_path, without_model, capsys):
+def test_files_that_cannot_be_read_are_skipped_and_named(tmp_path, without_model, capsys):
     (tmp_path / "broken.md").symlink_to("missing")
     (tmp_path / "photo.txt").write_bytes(b"PNG\0")
-    assert await ingest(write_texts(tmp_path)) == {"documents": 3, "passages": 3}
+    assert ingest(write_texts(tmp_path)) == {"documents": 3, "passages": 3}
     broken, photo = capsys.readouterr().err.splitlines()
     assert "broken.md" in broken
     assert "photo.txt is not a text file" in photo

@@ -26,17 +26,16 @@ def authenticate(credentials: Credentials, *, settings: Settings = needs(setting
 
 
 def read(file: UploadFile, name: str = "") -> Text:
-    owner, name = current_call().caller, name or file.filename
-    if not name:
+    if not (name := name or file.filename):
         raise Rejected("the document needs a name")
-    return split(owner, name, decode(name, file.read()))
+    return split(name, decode(name, file.read()))
 
 
 def query(
     text: Annotated[str, Field(min_length=1, max_length=500)],
     limit: Annotated[int, Field(ge=1, le=100)] = 5,
 ) -> Query:
-    return Query(current_call().caller, text, limit)
+    return Query(text, limit)
 
 
 upload = flow(

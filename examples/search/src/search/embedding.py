@@ -15,7 +15,7 @@ from search.settings import Settings, settings
 Matrix = NDArray[np.float32]
 Embedder = Callable[[list[str]], Matrix]
 
-PROCESSES = 2
+PROCESSES, BATCH = 2, 32
 TOKENS_MAX = 256  # the model reads no further; 100 words of prose are about half of that
 
 
@@ -70,5 +70,4 @@ def embed_all(texts: list[str], *, model: Embedder = needs(embedder)) -> list[by
     return [vector.tobytes() for vector in vectors]
 
 
-# Takes one text. The texts of concurrent calls reach the model together.
-embed = embed_all.batch(32, 0.005)
+embed = embed_all.batch(BATCH, 0.005)  # takes one text; concurrent calls reach the model together

@@ -1,53 +1,32 @@
 """The API plus what needs a store: ingestion on request and every night, and users' sessions."""
 
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Annotated
 
 from pydantic import Field
 
-from holon_actors import (
-    NotFound,
-    Rejected,
-    Request,
-    as_caller,
-    current_call,
-    flow,
-    flows,
-    message,
-    needs,
-)
+from holon_actors import Rejected, Request, as_caller, current_call, flow, flows, message
 from holon_actors.durable import Entity, JobUpdate, Schedule
 from holon_actors.integrations.http import Route
 from search import api
 from search.ingest import ingest as add_directory
-from search.settings import Settings, settings
+from search.ingest import locate, users
 
 LIST_MAX = 20  # for each list in a session, as its whole state is written with every change
 
-
-def locate(directory: str = ".", *, settings: Settings = needs(settings)) -> Path:
-    home = Path(settings.files, current_call().caller).resolve()
-    if not (path := (home / directory).resolve()).is_relative_to(home) or not path.is_dir():
-        raise NotFound(f"no directory {directory!r}")
-    return path
-
-
-def homes(*, settings: Settings = needs(settings)) -> list[tuple[str, Path]]:
-    return [(at.name, at.resolve()) for at in Path(settings.files).glob("*") if at.is_dir()]
+_api = api.upload, api.search, api.document, api.download, api.delete  # imports are not served
+upload, search, document, download, delete = (each.with_meta() for each in _api)
+ingest = flow(locate | add_directory, name="ingest", http="POST /ingest")
 
 
 @flow(durable=True, name="reindex")
 async def _reindex() -> None:
-    for user, home in await flows.step(homes):
+    for user in await flows.step(users):
         with as_caller(user):
-            await add_directory(home)
+            await flows.child(ingest)(".")
 
 
 nightly = Schedule(_reindex, cron="30 2 * * *")
-ingest = flow(flow(locate, isolation="thread") | add_directory, name="ingest", http="POST /ingest")
-_api = api.upload, api.search, api.document, api.download, api.delete  # imports are not served
-upload, search, document, download, delete = (each.with_meta() for each in _api)
 
 
 @dataclass

@@ -5,7 +5,7 @@ import logging
 import re
 from pathlib import Path
 
-from holon_actors import Rejected, current_call, flow, flows
+from holon_actors import Rejected, flow, flows
 from search.embedding import embed
 from search.store import Query, Text, nearest, save
 
@@ -22,7 +22,7 @@ def decode(name: str, data: bytes) -> str:
     return re.sub(r"\r\n?", "\n", text)
 
 
-def split(owner: str, name: str, text: str) -> Text:
+def split(name: str, text: str) -> Text:
     """Split a text into passages. A passage ends with a paragraph where possible."""
     passages: list[list[str]] = []
     for words in map(str.split, re.split(r"\n\s*\n", text)):
@@ -32,14 +32,14 @@ def split(owner: str, name: str, text: str) -> Text:
                 passages[-1] += piece
             else:
                 passages.append(piece)
-    return Text(owner, name, text, [" ".join(words) for words in passages])
+    return Text(name, text, [" ".join(words) for words in passages])
 
 
 @flow(isolation="thread")
 def read(path: Path) -> Text:
     if "\0" in (text := decode(str(path), path.read_bytes())):
         raise Rejected(f"{path} is not a text file")
-    return split(current_call().caller, str(path), text)
+    return split(str(path), text)
 
 
 def passages(text: Text) -> list[str]:
@@ -50,14 +50,9 @@ def query_text(query: Query) -> str:
     return query.text
 
 
-add = flow(
-    flows.parallel(text=flows.identity, vectors=passages | embed.map(concurrency=128))
-    | flows.merge(save),
-    name="add",
-)
+_with_vectors = flows.parallel(text=flows.identity, vectors=passages | embed.map(concurrency=128))
+add = flow(_with_vectors | flows.merge(save), name="add")
 add_file = flow(read | add, name="add_file")
 
-find = flow(
-    flows.parallel(query=flows.identity, vector=query_text | embed) | flows.merge(nearest),
-    name="find",
-)
+_with_vector = flows.parallel(query=flows.identity, vector=query_text | embed)
+find = flow(_with_vector | flows.merge(nearest), name="find")

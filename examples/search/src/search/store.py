@@ -1,5 +1,6 @@
 """Keeps documents, their passages and their vectors in SQLite."""
 
+import heapq
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -7,7 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from holon_actors import flow, needs, resource
+from holon_actors import current_call, flow, needs, resource
 from search.settings import Settings, settings
 
 SCHEMA = """
@@ -25,7 +26,6 @@ create index if not exists by_document on passages (document);
 
 @dataclass
 class Text:
-    owner: str
     name: str
     text: str
     passages: list[str]
@@ -40,7 +40,6 @@ class Document:
 
 @dataclass
 class Query:
-    owner: str
     text: str
     limit: int
 
@@ -78,17 +77,17 @@ def database(path: str = needs(database_file)) -> Iterator[sqlite3.Connection]:
 def unchanged(text: Text, db: sqlite3.Connection) -> Document | None:
     """Return the stored document if it has this text already."""
     sql = "select id, name, passages from documents where owner = ? and name = ? and text = ?"
-    row = db.execute(sql, (text.owner, text.name, text.text)).fetchone()
+    row = db.execute(sql, (current_call().caller, text.name, text.text)).fetchone()
     return Document(*row) if row else None
 
 
 @flow(isolation="thread", max_concurrency=1)  # SQLite has one writer at a time
 def save(text: Text, vectors: list[bytes], *, db: sqlite3.Connection = needs(database)) -> Document:
-    """Store a text in place of an earlier one of its owner and name, whose id it keeps."""
+    """Store a text in place of the caller's earlier one of its name, whose id it keeps."""
     (document,) = db.execute(
         "insert into documents values (null, ?, ?, ?, ?) on conflict do update"
         " set text = excluded.text, passages = excluded.passages returning id",
-        (text.owner, text.name, text.text, len(vectors)),
+        (current_call().caller, text.name, text.text, len(vectors)),
     ).fetchone()
     db.execute("delete from passages where document = ?", (document,))
     rows = [(document, *each) for each in zip(text.passages, vectors, strict=True)]
@@ -98,14 +97,10 @@ def save(text: Text, vectors: list[bytes], *, db: sqlite3.Connection = needs(dat
 
 @flow(isolation="thread")
 def nearest(query: Query, vector: bytes, *, db: sqlite3.Connection = needs(database)) -> list[Hit]:
-    """Return the passages of the query's owner that are most similar to it."""
-    rows = db.execute(
-        "select id, name, passages.text, vector from documents join passages on document = id"
-        " where owner = ?",
-        (query.owner,),
-    ).fetchall()
+    """Return the caller's passages that are most similar to a query. It reads one at a time."""
+    sql = "select id, name, p.text, vector from documents join passages p on document = id"
+    rows = db.execute(f"{sql} where owner = ?", (current_call().caller,))
     wanted = np.frombuffer(vector, np.float32)
-    stored = np.frombuffer(b"".join(row[3] for row in rows), np.float32).reshape(-1, len(wanted))
-    scores = stored @ wanted
-    best = np.argsort(-scores, kind="stable")[: query.limit]
-    return [Hit(rows[at][0], rows[at][1], rows[at][2], round(float(scores[at]), 3)) for at in best]
+    scored = ((row, float(np.frombuffer(row[3], np.float32) @ wanted)) for row in rows)
+    best = heapq.nlargest(query.limit, scored, key=lambda pair: pair[1])
+    return [Hit(row[0], row[1], row[2], round(score, 3)) for row, score in best]
