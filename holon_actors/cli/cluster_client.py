@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import click
@@ -14,6 +13,7 @@ from holon_actors.cli.attach.connection import Access, client_name, security_of
 from holon_actors.cli.errors import FlowFailed
 from holon_actors.cli.execution import FinishedRun
 from holon_actors.cli.options.cluster import JobTarget, addresses_of, naming_key_options
+from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.distributed import Coordinator, CoordinatorClient, JobError, Progress
 from holon_actors.distributed.client.api import JobApi
@@ -51,22 +51,10 @@ async def cluster_at(
                 insecure=access.insecure,
             )
     cluster._plain = True
-    with _quiet_links():
+    with only_errors("holon_actors.remote"):  # the final error says why a link was lost
         async with cluster:
             await cluster.wait_reachable(access.timeout_s)
             yield cluster
-
-
-@contextmanager
-def _quiet_links() -> Iterator[None]:
-    """Log no lost links: the client dials again, and in the end there is an error that says why."""
-    logger = logging.getLogger("holon_actors.remote")
-    level = logger.level
-    logger.setLevel(logging.ERROR)
-    try:
-        yield
-    finally:
-        logger.setLevel(level)
 
 
 def reducer(name: str | None) -> Reduce | None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import click
 
+from holon_actors.cli.output.logs import only_errors
 from holon_actors.durable import DurableEngine, StoreUnavailable
 from holon_actors.storage.addresses import store_at
 
@@ -26,16 +26,12 @@ async def client_at(
     if store.name == ":memory:":
         raise click.UsageError("--store: no other process can use a store in memory")
     engine = DurableEngine(store)
-    logger = logging.getLogger("holon_actors.durable")
-    level = logger.level
     try:
-        logger.setLevel(logging.ERROR)  # the error says why the store is unavailable
-        async with responding(engine, timeout_s):
-            await engine.start()
-        logger.setLevel(level)
+        with only_errors("holon_actors.durable"):  # the error says why the store is unavailable
+            async with responding(engine, timeout_s):
+                await engine.start()
         yield engine
     finally:
-        logger.setLevel(level)
         await engine.shutdown(0.0)
 
 

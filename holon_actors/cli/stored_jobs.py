@@ -76,22 +76,22 @@ class StoredJobs:
         else:
             click.echo(details_text(details, result, terminal_width()))
 
-    async def warn_if_unclaimed(self, job_id: str) -> JobInfo:
-        """Say on stderr why no engine runs a job, if that is so. Returns the job."""
+    async def warn_if_unclaimed(self, job_id: str) -> None:
+        """Say on stderr why no engine runs a job, if that is so."""
         async with responding(self.engine, self.timeout_s):
             details = await self.engine.describe(job_id)
         if details.reason and details.info.status != "paused" and not self.as_json:
             note(f"warning: {details.reason}")
-        return details.info
 
     async def result(self, job_id: str, patience_s: float | None) -> None:
         """Wait for a job and print its result. Raises its error, or `JobPaused`."""
-        info = await self.warn_if_unclaimed(job_id)
+        async with responding(self.engine, self.timeout_s):
+            flow = (await self.engine._jobs.find(job_id)).head.flow
         async with time_limit(f"job {job_id!r}", patience_s):
             try:
                 result = await plain_result(self.engine, job_id)
             except Exception as error:
-                raise failure_of(info.flow, error) from error
+                raise failure_of(flow, error) from error
         form: Any = "json" if self.as_json else "auto"
         click.echo(render(result, form, compact=self.as_json, terminal_width=terminal_width()))
 

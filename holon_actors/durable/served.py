@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -20,7 +20,8 @@ from holon_actors.durable import values
 from holon_actors.durable.current import current_engine
 from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.errors import JobPaused
-from holon_actors.durable.new_jobs import check_id, new_job
+from holon_actors.durable.link import POLL_S
+from holon_actors.durable.new_jobs import NewJob, check_id, new_job
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
@@ -46,6 +47,7 @@ __all__ = ["ServedJobs"]
 AnyFlow = Flow[Any, Any]
 
 _RETRY_S = 1.0
+_STORING_MIN_S = 2.0  # that a call with a shorter timeout gets to store its job
 _DEFAULT_STEPS = 200  # `DurableEngine(max_concurrency)`
 _SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT[\d:.]+Z")  # follows the name of a schedule
 
@@ -76,7 +78,7 @@ class ServedJobs:
         self._users: _Users | None = None  # None if its life cycle is not the servers'
         self._flows: dict[str, dict[str | None, AnyFlow]] = {}  # by name in the store, and version
         self._names: dict[AnyFlow, str] = {}
-        self._waits: dict[asyncio.Timeout, None] = {}
+        self._waits: dict[asyncio.Timeout, asyncio.Task[Any] | None] = {}
         self._has_drained = False
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -153,6 +155,11 @@ class ServedJobs:
             added.append(flow)
         return added
 
+    def release(self) -> None:
+        """Start no further step, and leave all jobs to other engines. Calls still store jobs."""
+        if (host := self.durable._host) is not None:
+            host.spawn(host.drain(None))
+
     async def drain(self, timeout: float) -> None:
         """Release the jobs if no other server uses the engine, and end the waits of calls."""
         users, host = self._users, self.durable._host
@@ -162,9 +169,14 @@ class ServedJobs:
                 if not users.serving and host is not None and self.durable.state == "running":
                     await host.drain(timeout)
         finally:
-            self._has_drained = True
-            for wait in (each for each in self._waits if not each.expired()):
-                wait.reschedule(0)
+            self.end_waits()
+
+    def end_waits(self) -> Collection[object]:
+        """Answer the calls whose jobs are stored, without their results. Returns their tasks."""
+        self._has_drained = True
+        for wait in (each for each in self._waits if not each.expired()):
+            wait.reschedule(0)
+        return set(self._waits.values())
 
     async def stop(self, timeout: float = 0.0) -> None:
         """Shut down the `DurableEngine` if a server has started it, and this is the last one."""
@@ -206,13 +218,9 @@ class ServedJobs:
             wrong = FlowInputError(served.name, None, str(error))
             return Answer(Code.INVALID_INPUT, error=wrong)
         job.head.priority = level_of(call.priority)
-        try:
-            async with jobs.link.time_limit(job_id):
-                head = await jobs.create(job, 0.0, None)
-        except errors.KeyReused:
-            return Answer(Code.KEY_REUSED, error=errors.KeyReused(key or job_id))
-        except (errors.StoreUnavailable, ConfigError) as error:
-            return _unavailable(error)
+        head = await self._store_job(call, job)
+        if isinstance(head, Answer):
+            return head
         state = JobState(job_id, head.flow, flow, head.status)
         if wait_s or head.status in FINISHED:
             state = await self._waited(state, wait_s or _RETRY_S)
@@ -220,13 +228,33 @@ class ServedJobs:
             return Answer(Code.OK, state)
         return state.answer or self._unfinished(call, state)
 
+    async def _store_job(self, call: Call, job: NewJob) -> Head | Answer:
+        """Return the head of the stored job, or the error. A write may be applied after its caller
+        has got an error, so a call that cannot name its job again writes nothing during an outage.
+        """
+        jobs, job_id = self.durable._jobs, job.head.id
+        is_named = call.job_id is not None or call.idempotency_key is not None
+        limit_s = None if call.job_id or call.timeout is None else max(call.timeout, _STORING_MIN_S)
+        may_repeat = True
+        try:
+            async with asyncio.timeout(limit_s), jobs.link.time_limit(job_id):
+                while not is_named and jobs.host is not None and jobs.link.failure:  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_S)
+                may_repeat = is_named
+                return await jobs.create(job, 0.0, None)
+        except errors.KeyReused:
+            return Answer(Code.KEY_REUSED, error=errors.KeyReused(call.idempotency_key or job_id))
+        except (errors.StoreUnavailable, ConfigError, TimeoutError) as error:
+            _log.warning("%s", str(error) or f"job {job_id!r} was not stored within {limit_s:g} s")
+            return _unavailable(None if may_repeat else job_id)
+
     async def _waited(self, state: JobState, wait_s: float) -> JobState:
         """Return a job when it has finished or paused, or as it was if that takes too long."""
         wait = asyncio.timeout(0 if self._has_drained else None if wait_s == inf else wait_s)
         try:
             with suppress(TimeoutError, errors.StoreUnavailable, ConfigError):  # it is stored
                 async with wait:
-                    self._waits[wait] = None
+                    self._waits[wait] = asyncio.current_task()
                     return _state_of(*await self.durable._ending_of(state.id), state.flow)
         finally:
             self._waits.pop(wait, None)
@@ -259,7 +287,8 @@ class ServedJobs:
         except JobNotFound:
             return Answer(Code.NOT_FOUND, error=JobNotFound(f"there is no job {job_id!r}"))
         except (errors.StoreUnavailable, ConfigError) as error:
-            return _unavailable(error)
+            _log.warning("%s", error)
+            return _unavailable()
         return Answer(Code.OK, state)
 
     async def _read(self, job_id: str, caller: str | None) -> JobState:
@@ -326,9 +355,13 @@ def _answer_of(outcome: Outcome, flow: AnyFlow) -> Answer:
     return Answer(Code.TIMED_OUT if isinstance(error, JobTimeout) else Code.FAILED, error=error)
 
 
-def _unavailable(cause: Exception) -> Answer:
-    """Return the answer during an outage. Callers are not told the store's address."""
-    _log.warning("%s", cause)
+def _unavailable(unsure_id: str | None = None) -> Answer:
+    """Return the answer during an outage. Callers are not told the store's address. With the id of
+    a job that a retry would duplicate, it is one that clients do not retry.
+    """
     error = errors.StoreUnavailable(_RETRY_S)
+    if unsure_id is not None:
+        error.args = (f"the store is unavailable, and may have stored the job {unsure_id!r}",)
+        return Answer(Code.OUTCOME_UNKNOWN, error=error)
     error.args = ("the store is unavailable: retry later, with the same idempotency key",)
     return Answer(Code.OVERLOADED, error=error, retry_after=_RETRY_S)

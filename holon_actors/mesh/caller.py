@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import count
 from typing import Any, NoReturn
+from uuid import uuid4
 
 from holon_transports import CodecError
 from holon_transports.codec import wire_name
@@ -26,6 +27,7 @@ from holon_actors.actors import (
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
 from holon_actors.actors.remote.own_messages import is_undelivered
+from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
 from holon_actors.flows.running import current_caller
@@ -119,11 +121,19 @@ class Caller:
         found.retries.note_start(now)
         limit_s = self._seconds(timeout, now)
         deadline, once = now + limit_s, found.at_most_once
+        if found.durable and key is None:  # a job outlives its node: a retry has to attach to it
+            key = self._new_key()
         calling = Calling(service, found, data, version, key, hash_key, deadline, once)
         calling.limit_s = limit_s
         if unfit:
             calling.unfit, calling.tried = unfit, [*unfit]
         return calling
+
+    def _new_key(self) -> str:
+        """Return an idempotency key. A system's `rng` may have the same seed after a restart."""
+        if is_simulated(self.system.loop):
+            return f"{self.system.rng.getrandbits(64):x}-{next(self._numbers)}"
+        return uuid4().hex
 
     async def begin_patiently(
         self, begin: Callable[[float | None], Calling], timeout: float | None

@@ -134,6 +134,7 @@ class Offer:
     # What `flows.inputs.Parameters` has, in its order, so that wrong input does not travel. None if
     # the flow takes one value.
     parameters: list[Any] | None = None
+    durable: bool = False  # each call becomes a job
 
 
 @message(name="holon.mesh.Offers")

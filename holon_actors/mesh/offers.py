@@ -7,6 +7,7 @@ from typing import Any
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.shape import entry_of
+from holon_actors.flows.stages import is_durable
 from holon_actors.mesh.messages import Offer
 from holon_actors.serving import ServedFlow
 
@@ -34,6 +35,7 @@ def offer_of(served: ServedFlow) -> Offer:
         served.idempotent,
         served.flow.meta.at_most_once,
         parameters,
+        is_durable(served.flow),
     )
 
 

@@ -59,6 +59,7 @@ class Service:
     # What follows from the offers, counted, as each call asks for it.
     inputs: Counter[Parameters | None] = field(default_factory=Counter)
     once: int = 0  # offers of flows that must not run again
+    durable: int = 0  # offers of flows that run as jobs
     statistics: FlowStatistics = field(default_factory=FlowStatistics)
     _half: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.5))
     _most: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.95))
@@ -91,6 +92,7 @@ class Service:
         self.is_offered = True
         self.inputs[parameters_of(offer)] += 1
         self.once += offer.at_most_once
+        self.durable += offer.durable
 
     def discard(self, instance: str) -> None:
         """Forget what an instance offers."""
@@ -98,6 +100,7 @@ class Service:
         if offer is not None:
             self.is_offered = bool(self.offers)
             self.once -= offer.at_most_once
+            self.durable -= offer.durable
             parameters = parameters_of(offer)
             self.inputs[parameters] -= 1
             if not self.inputs[parameters]:

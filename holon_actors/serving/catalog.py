@@ -127,4 +127,6 @@ class Catalog:
 
 def _has_name(served: Flow[Any, Any]) -> bool:
     """Compositions and lambdas go by what they are, until they are given a name."""
-    return served.meta.name not in (served.body.kind, "<lambda>")
+    name, function = served.meta.name, getattr(served.body, "function", None)
+    is_kind = name == served.body.kind and name != getattr(function, "__name__", None)
+    return not is_kind and name != "<lambda>"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
@@ -65,8 +65,14 @@ class Jobs(Protocol):
     async def find(self, job_id: str, caller: str | None, *, cancel: bool = False) -> Answer:
         """Return the `JobState` of a caller's job as the value of an answer."""
 
+    def release(self) -> None:
+        """Start no further step, and leave all jobs to other engines. Calls still store jobs."""
+
     async def drain(self, timeout: float) -> None:
         """Start no further step, unless others use the engine, and end the waits of calls."""
+
+    def end_waits(self) -> Collection[object]:
+        """Answer the calls whose jobs are stored, without their results. Returns their tasks."""
 
     async def stop(self, timeout: float = 0.0) -> None:
         """Shut down the `DurableEngine`, unless others use it."""

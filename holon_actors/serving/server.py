@@ -394,7 +394,8 @@ class FlowServer:
             self._cancelling = True
             if self._answers is not None:
                 self._answers.hurry()
-            left = tuple(self._running)
+            answered = () if self.jobs is None else self.jobs.end_waits()
+            left = tuple(each for each in self._running if each not in answered)
             for execution in left:
                 execution.cancel()
             await self._idle.wait()

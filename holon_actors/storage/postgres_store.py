@@ -153,7 +153,7 @@ class _Connection:
         flags = [cell == b"t" for cell in _cells(self._execute(schema.INSPECT), 0)]
         is_standby, has_format, has_rows, has_functions = flags
         if is_standby:  # its rows may be out of date
-            raise StoreFailure(f"the store {self._name} is a standby server, not the primary")
+            raise StoreFailure("it is a standby server, not the primary")
         if has_format:
             found = self._execute(schema.READ_FORMAT)
             if found.ntuples != 1:
@@ -264,7 +264,7 @@ class _Connection:
     def _error(self, failed: _Failed) -> HolonError:
         if failed.code.startswith(_PERMANENT) or _REFUSED.search(str(failed)):
             return ConfigError(f"cannot use the store {self._name}: {failed}")
-        return StoreFailure(f"the store {self._name} failed: {failed}")
+        return StoreFailure(str(failed))
 
 
 def _raise_first_error(results: Iterable[PGresult]) -> None:

@@ -78,12 +78,13 @@ ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
 _DELETE = "DELETE FROM holon_rows WHERE key IN (VALUES {rows})"
 _CLEAR = "DELETE FROM holon_rows WHERE key >= ? AND key < ?"
 
+_READ_ONLY = "is read-only, or its directory or its -wal or -shm file is"
 # By SQLite's primary result code. A retry may help with all other errors.
 _PERMANENT = {
     sqlite3.SQLITE_NOTADB: "is not a Holon store, or is damaged",
     sqlite3.SQLITE_CORRUPT: "is damaged: restore it from a backup",
     sqlite3.SQLITE_ERROR: "does not have the tables of a Holon store",
-    sqlite3.SQLITE_READONLY: "is read-only, or its directory is",
+    sqlite3.SQLITE_READONLY: _READ_ONLY,
     sqlite3.SQLITE_PERM: "is not accessible",
 }
 _PERMANENT_ERRNO = (errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.ENAMETOOLONG)
@@ -108,8 +109,12 @@ class _Connection:
         with self._translated():
             self._path = Path(os.path.realpath(path))  # the same lock through every symlink
             self._check_path(create)
+            # SQLite would add files with the permissions of this user, which stop other writers.
+            self._is_immutable = self._is_read_only_at_rest()
+            self._changed_ns = self._path.stat().st_mtime_ns if self._is_immutable else 0
+            mode = "ro&immutable=1" if self._is_immutable else "rwc" if create else "rw"
             self._db = sqlite3.connect(
-                f"{self._path.as_uri()}?mode={'rwc' if create else 'rw'}",
+                f"{self._path.as_uri()}?mode={mode}",
                 uri=True,
                 timeout=TIMEOUT_S,
                 isolation_level=None,
@@ -141,6 +146,13 @@ class _Connection:
         elif path.stat().st_size == 1:  # SQLite would overwrite it as an empty file
             raise ConfigError(f"{self._name} is not a Holon store: file is not a database")
 
+    def _is_read_only_at_rest(self) -> bool:
+        """Return whether this user cannot write to the file, and no process has it open."""
+        path = self._path
+        if not path.exists() or (os.access(path, os.W_OK) and os.access(path.parent, os.W_OK)):
+            return False
+        return not any(Path(f"{path}-{suffix}").exists() for suffix in ("wal", "journal"))
+
     def _open(self, create: bool) -> None:
         self._db.executescript(_SETTINGS)
         if not self._is_store():
@@ -149,9 +161,9 @@ class _Connection:
             with self._write_lock(TIMEOUT_S):
                 if not self._is_store():
                     self._db.executescript(_CREATE)
-        if self._value("PRAGMA journal_mode") != "wal" and create:  # a copy by VACUUM INTO
+        if create and not self._is_immutable and self._value("PRAGMA journal_mode") != "wal":
             with self._write_lock(TIMEOUT_S):
-                self._value("PRAGMA journal_mode = WAL")
+                self._value("PRAGMA journal_mode = WAL")  # of a copy by VACUUM INTO
 
     def _is_store(self) -> bool:
         """Return False for an empty database. Raises `ConfigError` for a foreign or newer one."""
@@ -171,7 +183,10 @@ class _Connection:
 
     def is_usable(self) -> bool:
         try:
-            return self._path.stat().st_ino == self._inode  # commits to a deleted file are lost
+            state = self._path.stat()
+            if self._is_immutable:  # SQLite takes no locks, and would not notice a writer
+                return state.st_mtime_ns == self._changed_ns and self._is_read_only_at_rest()
+            return state.st_ino == self._inode  # commits to a deleted file are lost
         except OSError:
             return False
 
@@ -198,6 +213,8 @@ class _Connection:
                     rows[int(place)].append(self._row(bytes.fromhex(key), int(stamp), value))
             counts = [self._value(_COUNT, *each[:2], _limit(each.limit)) for each in counted]
             self._db.execute("COMMIT")
+        if self._is_immutable and not self.is_usable():
+            raise StoreFailure("another process has opened the file during a read")
         for each, inside in zip(ranges, rows, strict=True):
             inside.sort(reverse=each.reverse)
         return Snapshot(now, rows, counts)
@@ -252,6 +269,8 @@ class _Connection:
         """Exclude other writers and their checkpoints. Before SQLite 3.51.3, a checkpoint that is
         concurrent with a write can lose commits.
         """
+        if self._is_immutable:
+            raise ConfigError(f"{self._name} {_READ_ONLY}")
         if self._lock_fd is None:
             # Not the database: closing any descriptor of that file would release SQLite's locks.
             self._lock_fd = os.open(f"{self._path}-lock", os.O_RDONLY | os.O_CREAT, 0o666)
@@ -261,8 +280,7 @@ class _Connection:
             waited_s = time.monotonic() - began
             if waited_s > timeout_s or (waited_s > 0.2 and self._is_closing()):
                 raise StoreFailure(
-                    f"the store {self._name} is locked: another process has not finished its "
-                    f"commit in {waited_s:.0f} s"
+                    f"it is locked: another process has not finished its commit in {waited_s:.0f} s"
                 )
             time.sleep(0.000_3 if waited_s < 1 else 0.005)
         try:
@@ -329,10 +347,11 @@ class _Connection:
             problem = _PERMANENT.get(getattr(error, "sqlite_errorcode", 0) & 0xFF)
             if problem is not None:
                 raise ConfigError(f"{self._name} {problem} ({error})") from None
-            raise StoreFailure(f"the store {self._name} failed: {error}") from None
+            raise StoreFailure(str(error)) from None
         except OSError as error:
-            kind = ConfigError if error.errno in _PERMANENT_ERRNO else StoreFailure
-            raise kind(f"cannot write to the store {self._name}: {error}") from None
+            if error.errno in _PERMANENT_ERRNO:
+                raise ConfigError(f"cannot use the store {self._name}: {error}") from None
+            raise StoreFailure(str(error)) from None
 
 
 def _limit(limit: int | None) -> int:

@@ -21,7 +21,10 @@ ABSENT = 0  # the stamp of a row that does not exist
 
 @wire_named("holon.StoreFailure")
 class StoreFailure(HolonError, ConnectionError):
-    """An operation on a store failed, and may succeed later. A commit may have been applied."""
+    """An operation on a store failed, and may succeed later. A commit may have been applied.
+
+    Its message is only the reason: the code that reports it names the store.
+    """
 
 
 class Row(NamedTuple):

@@ -66,7 +66,7 @@ def data(ended):
 def test_jobs_are_submitted_listed_shown_and_get_events(holon, shop):
     odd = "[bold]\x1b[2J"
     assert holon("submit", "shop.py:order", "--input", 5, "--id", odd, *STORE).code == 0
-    by_name = holon("submit", "order", "--input", 500, "--id", "big", *STORE)
+    by_name = holon("submit", "order", "--input", 500, "--id", "big", "--caller", "ada", *STORE)
     assert by_name.out == "big\n"
     assert "'order' is not registered on any running engine" in by_name.err
     holon("submit", "order", "--input", 5, "--id", "late", "--delay", "1d", *STORE)
@@ -80,6 +80,7 @@ def test_jobs_are_submitted_listed_shown_and_get_events(holon, shop):
     assert [job["id"] for job in done] == ["big", odd]
     shown = data(holon("jobs", "show", "big", "--json", *STORE))
     assert shown["result"] == data(holon("jobs", "result", "big", *STORE)) == {"cents": 300}
+    assert shown["caller"] == "ada"
     assert [step["name"] for step in shown["steps"]] == ["reserve", "price"]
     assert "invalid event 'price'" in holon("jobs", "show", "big", *STORE).out
     assert holon("jobs", "send", "big", "price", *STORE).code == 1

@@ -5,7 +5,10 @@ from __future__ import annotations
 import asyncio
 from contextlib import asynccontextmanager
 
+import grpc
 import pytest
+from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
+from grpc_health.v1.health_pb2_grpc import HealthStub
 
 from holon_actors import ConfigError, MeshNode, Router, flow, flows, needs
 from holon_actors.distributed import Worker
@@ -16,6 +19,9 @@ from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpServer
 from holon_actors.mesh import StaticDiscovery
 from holon_actors.serving import Code
+from holon_actors.storage.addresses import store_at
+from holon_actors.storage.store import StoreFailure
+from tests.durable.test_outages import Switched
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
@@ -76,6 +82,42 @@ async def test_a_drain_does_not_invite_the_retry_of_a_call_without_a_key():
         with pytest.raises(Exception, match="continues") as raised:
             await waiting
         assert raised.value.code is Code.OUTCOME_UNKNOWN
+
+
+async def test_the_router_s_retry_of_a_call_without_a_key_attaches_to_its_job(tmp_path):
+    store = tmp_path / "jobs.db"
+    nodes = [MeshNode("sums", port=0, flows=[add], store=store) for _ in range(2)]
+    async with (
+        nodes[0],
+        nodes[1],
+        DurableEngine(store) as client,
+        Router(discovery=StaticDiscovery([each.endpoint for each in nodes])) as router,
+    ):
+        call = asyncio.ensure_future(router.call("add", 20))
+        await until(lambda: any(each._jobs._waits for each in nodes))
+        other, first = sorted(nodes, key=lambda each: len(each._jobs._waits))
+        await first.drain()
+        await until(lambda: other._jobs._waits or call.done())
+        (job,) = await client.jobs()
+        await client.send_event(job.id, "more", 2)
+        assert await call == 22
+
+
+async def test_grpc_health_checks_report_an_outage_of_the_store():
+    async def becomes(status):
+        async for report in HealthStub(channel).Watch(HealthCheckRequest()):
+            if report.status == status:
+                return
+
+    store = Switched(store_at(":memory:"))
+    async with (
+        over_grpc(DurableEngine(store)) as (server, _),
+        grpc.aio.insecure_channel(server.address) as channel,
+    ):
+        store.error = StoreFailure("unreachable")
+        await becomes(HealthCheckResponse.NOT_SERVING)
+        store.error = None
+        await becomes(HealthCheckResponse.SERVING)
 
 
 async def test_a_server_with_a_client_only_submits(tmp_path):

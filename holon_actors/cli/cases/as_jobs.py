@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from itertools import count
 from typing import Any
@@ -16,6 +13,7 @@ from holon_actors.cli.cases.outcomes import Outcome
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.errors import FlowTimedOut, InputRejected, ResultNotJson
 from holon_actors.cli.input.loading import input_when_none_given
+from holon_actors.cli.output.logs import only_errors
 from holon_actors.flows import Flow
 from holon_actors.runtime import Engine
 from holon_actors.typed_values.to_json import plain
@@ -33,7 +31,7 @@ async def try_as_job(
     """
     notes: list[str] = []
     made = 0
-    with _quiet_engines():
+    with only_errors("holon_actors.durable"):  # each run would log failed jobs and takeovers
         for commits in count() if crashes else (0,):
             trial = JobTrial(steps, flow, commits or None)
             end = await _end_of(trial, flow, case)
@@ -68,15 +66,3 @@ def _finding(case: Case, end: JobEnd) -> tuple[str, list[Difference]]:
         return judge_result(case, plain(end.result))
     except ResultNotJson as error:
         return judge_error(case, error), []
-
-
-@contextmanager
-def _quiet_engines() -> Iterator[None]:
-    """Log no failed jobs and takeovers, as each run would repeat them."""
-    logger = logging.getLogger("holon_actors.durable")
-    level = logger.level
-    logger.setLevel(logging.ERROR)
-    try:
-        yield
-    finally:
-        logger.setLevel(level)

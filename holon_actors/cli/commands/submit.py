@@ -38,7 +38,7 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.errors import HolonError
-from holon_actors.flows import Flow
+from holon_actors.flows import Flow, as_caller
 from holon_actors.flows.keep_going import keep_going as with_failures
 from holon_actors.typed_values.to_json import dump_json
 
@@ -82,6 +82,7 @@ _OF_COORDINATOR = ("each", "keep_going", "partition", "reduce", "wait_for_worker
     metavar="DURATION",
     help="With --store, start the job no earlier than this from now.",
 )
+@click.option("--caller", metavar="NAME", help="Identity that current_call().caller returns.")
 @click.option(
     "--wait", is_flag=True, help="Wait for the job, and print its result instead of its ID."
 )
@@ -101,6 +102,8 @@ def command(
     else:
         reject(["delay"], NEEDS_STORE)
         work = _submit(where or "", *_flow_and_items(target, options), access, options)
+    if options["caller"] is not None:
+        click.get_current_context().with_resource(as_caller(options["caller"]))
     with readable_logs():
         run_interruptible(work)
 

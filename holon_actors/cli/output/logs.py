@@ -15,7 +15,7 @@ import click
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.settings import Settings
 
-__all__ = ["readable_logs"]
+__all__ = ["only_errors", "readable_logs"]
 
 LIBRARY = "holon_actors"
 
@@ -35,6 +35,19 @@ def readable_logs() -> Iterator[None]:
         yield
     finally:
         logger.removeHandler(handler)
+
+
+@contextmanager
+def only_errors(*names: str) -> Iterator[None]:
+    """Drop the warnings of some loggers during the block."""
+    levels = {logger: logger.level for logger in map(logging.getLogger, names)}
+    for logger in levels:
+        logger.setLevel(logging.ERROR)
+    try:
+        yield
+    finally:
+        for logger, level in levels.items():
+            logger.setLevel(level)
 
 
 class _Lines(logging.Handler):

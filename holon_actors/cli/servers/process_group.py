@@ -51,6 +51,7 @@ class _Member:
         self.flows: asyncio.Future[list[str] | None] = asyncio.get_running_loop().create_future()
         self.systems: list[str] = []  # their names, if there is a dashboard
         self.ready_at = 0.0
+        self.why_unable: str | None = None  # such as an outage of its store
         self.is_ending = False  # a signal may then find it without its handler
 
     def terminate(self) -> None:
@@ -99,7 +100,10 @@ class ProcessGroup(Startable):
             return DRAINING
         if not self._has_started:
             return STARTING
-        return None if any(self._slots) else "all processes have ended, and are being replaced"
+        reasons = [member.why_unable for member in self._slots if member is not None]
+        if None in reasons:
+            return None
+        return reasons[0] if reasons else "all processes have ended, and are being replaced"
 
     @property
     def pids(self) -> list[int]:
@@ -231,6 +235,9 @@ class ProcessGroup(Startable):
             if not member.flows.done():
                 member.flows.set_result(flows)
 
+        async def unable(reason: str | None) -> None:
+            member.why_unable = reason
+
         async def begin(key: str, fingerprint: str, hold: float, again: bool) -> Any:
             record = await self._store.begin(key, fingerprint, hold, again=again)
             return None if record is None else astuple(record)
@@ -238,6 +245,7 @@ class ProcessGroup(Startable):
         store = self._store
         return {
             "ready": ready,
+            "unable": unable,
             "counted": partial(self._note, member),
             "metrics": self.metrics,
             "begin": begin,

@@ -2,7 +2,7 @@
 
 When a reload has replaced it, the process *retires*: it gets no new connections, asks its clients
 to reconnect, and goes on answering them until they have. Only then it drains, so no call is
-rejected.
+rejected. Its durable jobs go to the other processes as soon as their steps in flight have finished.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from holon_actors.cli.servers.process_metrics import packed
 from holon_actors.cli.servers.server_group import ProtocolServer, ServerGroup
 from holon_actors.errors import HolonError
 from holon_actors.runtime import Engine
+from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.lifecycle import DRAIN_S
 
 if TYPE_CHECKING:
@@ -27,9 +28,13 @@ if TYPE_CHECKING:
 
 __all__ = ["ServedProcess", "SupervisedGroup"]
 
+_STORE_POLL_S = 0.2
+
 
 class Retiring(ProtocolServer, Protocol):
     """A server that shares its port with other processes."""
+
+    _jobs: Jobs | None
 
     async def retire(self, timeout: float) -> None:
         """Return when its clients have moved to other processes, or after `timeout` seconds."""
@@ -99,6 +104,7 @@ class SupervisedGroup(ServerGroup):
     ) -> None:
         super().__init__(engine, servers)
         self._retiring = servers
+        self._jobs = next(iter(servers.values()))._jobs  # all servers share the engine of the jobs
         self._process = process
         self._flows, self._entities = flows, entities
         self._drain_s = drain_s
@@ -137,12 +143,26 @@ class SupervisedGroup(ServerGroup):
 
     async def serve_forever(self) -> NoReturn:
         """Serve until this process is replaced, or the supervising one has died."""
-        await self._channel_ended.wait()
+        await self._report_until_replaced()
         self._retired_at = asyncio.get_running_loop().time()
+        if self._jobs is not None:  # now, as retiring may leave steps none of the drain timeout
+            self._jobs.release()
         if self._adopting:
             await asyncio.wait(self._adopting, timeout=self._drain_s)
         await asyncio.gather(*(each.retire(self._drain_s) for each in self._retiring.values()))
         raise asyncio.CancelledError  # as after a signal, a drain follows
+
+    async def _report_until_replaced(self) -> None:
+        """Tell the supervising process when the store becomes unavailable, or available again."""
+        reported = None
+        while self._jobs is not None and not self._channel_ended.is_set():
+            with suppress(ConnectionError, TimeoutError):
+                if (reason := self._jobs.why_unable) != reported:
+                    reported = reason
+                    await self._process.link.request("unable", reason)
+                async with asyncio.timeout(_STORE_POLL_S):
+                    await self._channel_ended.wait()
+        await self._channel_ended.wait()
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Drain within what retiring has left of the timeout, and report the last counts."""

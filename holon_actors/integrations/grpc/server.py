@@ -167,7 +167,7 @@ class GrpcServer(FlowServing):
         self._methods = Methods(service, self._catalog, lock)  # last, as it may write the lock
         self._engine = engine or default_engine()
         self._listener: grpc.aio.Server | None = None
-        self._getting_ready: asyncio.Task[None] | None = None
+        self._reporting: asyncio.Task[None] | None = None
         self._changing = asyncio.Lock()  # held by `start` and `stop`
 
     async def start(self) -> None:
@@ -211,15 +211,17 @@ class GrpcServer(FlowServing):
         await self._methods.set_ready(is_ready=False)
         await whole(server.start())
         self._begin(flows)
-        if self.ready:
-            await self._methods.set_ready(is_ready=True)
-        else:
-            self._getting_ready = loop.create_task(self._report_once_ready())
+        is_ready = self.ready
+        await self._methods.set_ready(is_ready=is_ready)
+        self._reporting = loop.create_task(self._report_readiness(was_ready=is_ready))
 
-    async def _report_once_ready(self) -> None:
-        while not self.ready:  # noqa: ASYNC110  # there is no event for it
+    async def _report_readiness(self, *, was_ready: bool) -> None:
+        """Poll, as there is no event. Only a store makes a server unready once it was ready."""
+        while not was_ready or self._jobs is not None:
             await asyncio.sleep(_READY_POLL_S)
-        await self._methods.set_ready(is_ready=True)
+            if self.ready != was_ready:
+                was_ready = not was_ready
+                await self._methods.set_ready(is_ready=was_ready)
 
     @property
     def address(self) -> str:
@@ -239,8 +241,8 @@ class GrpcServer(FlowServing):
                 await self._close()
 
     async def _close(self) -> None:
-        if self._getting_ready is not None:
-            self._getting_ready.cancel()
+        if self._reporting is not None:
+            self._reporting.cancel()
         try:
             if self._listener is not None:
                 await whole(self._listener.stop(STOP_S))

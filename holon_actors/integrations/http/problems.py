@@ -31,6 +31,7 @@ from holon_actors.integrations.http.messages import Response
 from holon_actors.runtime import EngineOverloaded
 from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
+from holon_actors.serving.errors import StoreUnavailable
 
 __all__ = ["CODES", "code_of", "new_instance", "problem", "problem_of"]
 
@@ -142,6 +143,8 @@ def _status_of(answer: Answer) -> int:
         return _REJECTIONS[rejection_class(error)]
     if answer.code is Code.FAILED and (failure := entity_failure(error)) is not None:
         return _OF_ENTITIES[failure.kind]
+    if answer.code is Code.OUTCOME_UNKNOWN and isinstance(error, StoreUnavailable):
+        return 503
     # What holds the call up is not how busy the server is, but how often its flows may run.
     by_rate = isinstance(error, EngineOverloaded) and error.by_rate
     return 429 if answer.code is Code.OVERLOADED and by_rate else CODES[answer.code]

@@ -167,12 +167,36 @@ async def test_an_outage_of_the_store_is_a_503_and_the_reason_for_not_being_read
         await until(lambda: send.server.ready)
 
 
-async def test_a_drain_ends_the_wait_of_a_caller_and_not_its_job():
+async def test_a_call_without_a_key_is_not_retried_if_its_job_may_be_stored(monkeypatch):
+    async def fail(*_):
+        raise StoreFailure("the disk is full")
+
+    engine = DurableEngine(":memory:")
+    async with (
+        HttpServer(flows=[order], store=engine) as server,
+        HttpClient(server.address) as client,
+    ):
+        with monkeypatch.context() as patch:
+            patch.setattr(link, "UNAVAILABLE_S", 0.05)
+            patch.setattr(type(engine._store), "commit", fail)
+            with pytest.raises(HttpCallError, match="may have stored") as unsure:
+                await client.call("order", 5)
+            await until(lambda: not server.ready)
+            with pytest.raises(HttpCallError, match="retry later") as refused:
+                await client.call("order", 6, again=False)
+        assert unsure.value.status == refused.value.status == 503
+        await until(lambda: server.ready)
+        (job,) = await engine.jobs()
+        assert job.id in str(unsure.value)
+
+
+@pytest.mark.parametrize("timeout", [30, 0])
+async def test_a_drain_ends_the_wait_of_a_caller_and_not_its_job(timeout):
     engine = DurableEngine(":memory:")
     async with serving([order], store=engine) as send:
         waiting = asyncio.ensure_future(send("POST /order", json=5000, headers=WAIT))
         await until(lambda: send.server._jobs._waits)
-        assert await send.server.drain() == 0
+        assert await send.server.drain(timeout) == 0
         assert (await waiting).status == 202
 
 

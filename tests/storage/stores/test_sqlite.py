@@ -130,10 +130,12 @@ def test_a_damaged_file_is_reported(path, filler):
 
 @pytest.mark.system
 @pytest.mark.parametrize("directory_mode", [0o555, 0o777], ids=oct)
-def test_a_read_only_store_is_reported(directory_mode):
+def test_a_read_only_store_is_read_and_refuses_commits_and_gets_no_further_files(directory_mode):
     def commit():
         if os.geteuid() == 0:
             os.setuid(65534)
+        with opened(path) as store:
+            assert asyncio.run(keys_of(store)) == [b"a"]
         fill(path, b"b")
 
     with tempfile.TemporaryDirectory() as directory:
@@ -141,7 +143,19 @@ def test_a_read_only_store_is_reported(directory_mode):
         fill(path, b"a")
         path.chmod(0o444)
         path.parent.chmod(directory_mode)
+        before = files(path.parent)
         assert in_fork(commit).startswith(f"ConfigError: {path} is read-only")
+        assert files(path.parent) == before
+
+
+def test_a_reader_without_write_access_sees_the_commits_of_a_later_writer(path, monkeypatch):
+    fill(path, b"a")
+    with opened(path) as reader:
+        for keys in ([b"a"], [b"a", b"b"]):
+            with monkeypatch.context() as patch:
+                patch.setattr(os, "access", lambda _, mode: mode != os.W_OK)
+                assert asyncio.run(keys_of(reader)) == keys
+            fill(path, b"b%s" % (b"2" * (len(keys) - 1)))
 
 
 @pytest.mark.system
