@@ -344,10 +344,11 @@ class _Connection:
         except (sqlite3.ProgrammingError, sqlite3.InterfaceError):  # a bug in the caller
             raise
         except sqlite3.Error as error:
-            problem = _PERMANENT.get(getattr(error, "sqlite_errorcode", 0) & 0xFF)
-            if problem is not None:
-                raise ConfigError(f"{self._name} {problem} ({error})") from None
-            raise StoreFailure(str(error)) from None
+            code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+            if code in _PERMANENT:
+                raise ConfigError(f"{self._name} {_PERMANENT[code]} ({error})") from None
+            hint = ": the disk may be full" if code == sqlite3.SQLITE_IOERR else ""
+            raise StoreFailure(f"{error}{hint}") from None
         except OSError as error:
             if error.errno in _PERMANENT_ERRNO:
                 raise ConfigError(f"cannot use the store {self._name}: {error}") from None

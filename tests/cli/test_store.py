@@ -3,6 +3,8 @@
 import asyncio
 import json
 import signal
+from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import psutil
@@ -11,6 +13,7 @@ import pytest
 from holon_actors.cli.options.durable import hide_store
 from holon_actors.cli.servers.durable_file import load_durable
 from holon_actors.durable import inspection
+from tests.support.waiting import until
 
 SHOP = """
 from dataclasses import dataclass
@@ -61,6 +64,15 @@ def shop(write, holon):
 def data(ended):
     assert ended.code == 0, ended.err
     return json.loads(ended.out)
+
+
+def readiness(url):
+    try:
+        with urlopen(f"{url}/readyz") as page:
+            return page.read().decode()
+    except HTTPError as error:
+        with error:
+            return error.read().decode()
 
 
 def test_jobs_are_submitted_listed_shown_and_get_events(holon, shop):
@@ -207,8 +219,11 @@ def test_a_worker_runs_jobs_until_sigterm(
 
 
 @pytest.mark.system
-def test_the_processes_of_a_server_run_jobs_and_do_not_show_the_store(holon, shop, start_holon):
-    server = start_holon("serve", "shop.py", "--http", 0, "--processes", 1, "--json", *STORE)
+def test_the_processes_of_a_server_run_jobs_hide_the_store_and_report_its_outage(
+    holon, shop, start_holon
+):
+    options = ("--http", 0, "--health", 0, "--processes", 1, "--json")
+    server = start_holon("serve", "shop.py", *options, *STORE)
     said = json.loads(server.stdout.readline())
     assert "jobs.db" not in psutil.Process(said["pids"][0]).cmdline()
     request = Request(f"{said['http']}/order", b"7", {"Content-Type": "application/json"})
@@ -217,5 +232,11 @@ def test_the_processes_of_a_server_run_jobs_and_do_not_show_the_store(holon, sho
         job = json.load(response)["id"]
     assert data(holon("jobs", "result", job, *STORE)) == {"cents": 7}
     assert data(holon("jobs", "schedules", "--json", *STORE))[0]["active"]
+
+    Path("jobs.db").rename("away.db")
+    Path("jobs.db").mkdir()
+    asyncio.run(until(lambda: "the store is unavailable" in readiness(said["health"])))
+    Path("jobs.db").rmdir()
+    Path("away.db").rename("jobs.db")
     server.send_signal(signal.SIGTERM)
     assert server.wait() == 0

@@ -9,13 +9,15 @@ import os
 import signal
 import sys
 import time
+from pathlib import Path
 from uuid import uuid4
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.serving.errors import OutcomeUnknown
+from tests.support.waiting import until
 
-STEP_S = 0.03
+STEP_S = 0.03  # so that faults hit steps in flight; no result depends on it
 
 
 def effect(job: str, step: str, given: str) -> str:
@@ -24,6 +26,10 @@ def effect(job: str, step: str, given: str) -> str:
     os.write(file, f"{job} {step} {given} {result}\n".encode())
     os.close(file)
     return result
+
+
+def count(job: str) -> int:
+    return Path(os.environ["EFFECTS"]).read_text().split().count(job)
 
 
 @flow
@@ -69,29 +75,30 @@ async def chain(job: str, has_process: bool) -> list[str]:
 @flow
 async def until_file(path: str) -> str:
     effect("bystander", "0", "-")
-    while not os.path.exists(path):  # noqa: ASYNC110, ASYNC240, PTH110
-        await asyncio.sleep(0.01)
+    await until(Path(path).exists, 600)
     return "found"
 
 
 @flow
 async def kills_its_process() -> None:
+    """The first two times, it waits until three bystanders are in flight."""
+    kills = count("poison")
+    await until(lambda: kills >= 2 or count("bystander") >= 3 * (kills + 1))
     effect("poison", "0", "-")
-    await asyncio.sleep(0.1)  # so that other steps are in flight
     os.kill(os.getpid(), signal.SIGKILL)
 
 
 @flow
-async def slow(seconds: float) -> str:
-    effect("slow", "0", "-")
-    await asyncio.sleep(seconds)
+async def bystander() -> str:
+    effect("bystander", "0", "-")
+    await until(lambda: count("poison") >= 2)
     return "done"
 
 
 async def main(store: str, lease_s: str) -> None:
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-    registered = [chain, until_file, kills_its_process, slow]
+    registered = [chain, until_file, kills_its_process, bystander]
     engine = DurableEngine(store, registered, lease=float(lease_s))
     await engine.start()
     os.write(1, b"started\n")

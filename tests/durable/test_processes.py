@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import os
 import random
 import signal
@@ -15,6 +16,7 @@ import psutil
 import pytest
 
 from holon_actors.durable import DurableEngine, JobPaused
+from holon_actors.durable.rows import keys
 from tests.support.services.postgres import PASSWORD, running_pgbouncer
 from tests.support.soak import SOAK, runs
 from tests.support.waiting import until
@@ -22,6 +24,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.system
 
 ROOT = Path(__file__).parents[2]
+LEASES = keys.under(keys.LEASES)
 NEVER_S = 3600.0  # a lease that does not expire in a test
 
 
@@ -60,6 +63,13 @@ class Engines:
         with suppress(ProcessLookupError):
             process.kill()
         await process.wait()
+
+    async def freeze(self, process):
+        """Suspend a process between two commits: in one, it would block a SQLite store."""
+        with self.effects.with_name("store.db-lock").open("a") as lock:
+            await asyncio.to_thread(fcntl.flock, lock, fcntl.LOCK_EX)
+            process.send_signal(signal.SIGSTOP)
+            await until(lambda: psutil.Process(process.pid).status() == psutil.STATUS_STOPPED)
 
     def lines(self):
         return [line.split() for line in self.effects.read_text().splitlines()]
@@ -155,11 +165,10 @@ async def test_an_engine_that_was_frozen_past_its_lease_records_nothing(engines,
         for turn in range(runs(10, quick=1)):
             await engines.finish_older()
             await engines.progress()
-            seen = engines.log.read_text().count("is gone")
-            pair[turn % 2].send_signal(signal.SIGSTOP)
-            with suppress(TimeoutError):  # if it was frozen in a commit, SQLite blocks the others
-                await until(lambda n=seen: engines.log.read_text().count("is gone") > n, 3)
-                await engines.progress()
+            await engines.freeze(pair[turn % 2])
+            while len((await engines.client._jobs.link.read([LEASES])).rows[0]) > 1:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+            await engines.progress()
             pair[turn % 2].send_signal(signal.SIGCONT)
         await engines.progress()
 
@@ -184,7 +193,7 @@ async def test_graceful_restarts_repeat_no_step(engines, tmp_path):
 
 async def test_a_step_that_kills_its_process_pauses_without_its_bystanders(engines, tmp_path):
     engines.use(tmp_path / "store.db", NEVER_S)
-    bystanders = [await engines.client.submit("slow", 0.3) for _ in range(3)]
+    bystanders = [await engines.client.submit("bystander") for _ in range(3)]
     poison = await engines.client.submit("kills_its_process")
     for _ in range(5):
         assert await (await engines.start()).wait() == -signal.SIGKILL

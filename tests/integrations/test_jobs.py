@@ -96,11 +96,35 @@ async def test_the_router_s_retry_of_a_call_without_a_key_attaches_to_its_job(tm
         call = asyncio.ensure_future(router.call("add", 20))
         await until(lambda: any(each._jobs._waits for each in nodes))
         other, first = sorted(nodes, key=lambda each: len(each._jobs._waits))
+        (job_id,) = first._jobs.durable._host.runs
         await first.drain()
         await until(lambda: other._jobs._waits or call.done())
-        (job,) = await client.jobs()
-        await client.send_event(job.id, "more", 2)
+        await client.send_event(job_id, "more", 2)
         assert await call == 22
+
+
+async def test_a_server_that_has_released_its_jobs_finishes_their_steps_and_starts_no_other():
+    started, may_end = asyncio.Event(), asyncio.Event()
+
+    @flow(idempotent=False)
+    async def charge(x: int) -> int:
+        started.set()
+        await may_end.wait()
+        return x
+
+    store, job = store_at(":memory:"), flow(charge | check, name="job", durable=True)
+    async with (
+        GrpcServer(flows=[job], store=DurableEngine(store)) as server,
+        GrpcClient(server.address) as client,
+    ):
+        call, host = asyncio.ensure_future(client.call("job", 1)), server._jobs.durable._host
+        await started.wait()
+        server._jobs.release()
+        may_end.set()
+        await until(lambda: not host.runs)
+        assert not call.done()
+        async with DurableEngine(store, [job]):
+            assert await call == 1
 
 
 async def test_grpc_health_checks_report_an_outage_of_the_store():
