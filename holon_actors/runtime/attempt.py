@@ -9,7 +9,6 @@ sees the other.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from contextvars import Context
 from types import CoroutineType
 from typing import Any
@@ -20,9 +19,8 @@ from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.trace import SpanRecorder
 from holon_actors.util.interrupts import is_from_user
 
-__all__ = ["Clock", "Outcome", "begin", "drive", "perform"]
+__all__ = ["Outcome", "begin", "drive", "perform"]
 
-Clock = Callable[[], float]
 Outcome = tuple[bool, Any]  # (True, result) or (False, error)
 
 
@@ -38,19 +36,19 @@ def begin(execution: Execution[Any], lease: SlotLease[Execution[Any]], now: floa
     return not execution.withdrawn
 
 
-def perform(execution: Execution[Any], clock: Clock) -> Any:
+def perform(execution: Execution[Any]) -> Any:
     """Run a flow in the calling thread and return its result. An async flow gets its own event
     loop.
     """
     context = context_of(execution)
-    result = context.run(_apply, execution, clock)
+    result = context.run(_apply, execution)
     if type(result) is CoroutineType:
         with asyncio.Runner() as runner:
             return runner.run(result, context=context)
     return result
 
 
-async def drive(execution: Execution[Any], clock: Clock) -> Outcome:
+async def drive(execution: Execution[Any]) -> Outcome:
     """Run a flow in the current task, which has the context of the execution.
 
     Errors are returned and not raised, as a task that raises `SystemExit` would end the loop. Only
@@ -61,7 +59,7 @@ async def drive(execution: Execution[Any], clock: Clock) -> Outcome:
         if placement is not None and placement.opens_first:
             name = execution.flow.meta.name
             await execution.host.resources.open_all_async(placement.resources, name)
-        result = _apply(execution, clock)
+        result = _apply(execution)
         if type(result) is CoroutineType or execution.flow.is_async:
             result = await result
     except BaseException as error:
@@ -78,11 +76,12 @@ def context_of(execution: Execution[Any]) -> Context:
     return execution.context if execution.attempts == 1 else execution.context.copy()
 
 
-def _apply(execution: Execution[Any], clock: Clock) -> Any:
+def _apply(execution: Execution[Any]) -> Any:
     current_execution.set(execution)
     placement = execution.placement
     assert placement is not None
     if execution.trace is None:
         return placement.apply(execution.value)
-    recorder = SpanRecorder(execution.trace, clock, execution.submitted, execution.attempts)
+    clock = execution.host.calls.clock  # that of uvloop counts whole milliseconds
+    recorder = SpanRecorder(execution.trace, clock, execution.timed_from, execution.attempts)
     return recorder.run(placement, execution.value)

@@ -119,7 +119,7 @@ class Executor(Actor):
                 continue
             begin(execution, lease, now)
             try:
-                result = perform(execution, clock)
+                result = perform(execution)
             except BaseException as error:
                 if is_from_user(error):  # a Ctrl-C ends the program, and this executor fails
                     raise
@@ -137,7 +137,7 @@ class Executor(Actor):
         loop = engine_state.workload.loop
         execution = lease.jobs.popleft()
         if begin(execution, lease, loop.time()):
-            running = drive(execution, loop.time)
+            running = drive(execution)
             task = loop.create_task(running, context=context_of(execution))
             execution.stop = task.cancel
             try:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
-from holon_actors.runtime.attempt import Clock, Outcome, begin, drive, perform
+from holon_actors.runtime.attempt import Outcome, begin, drive, perform
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.flow_spans import trace_execution
@@ -184,9 +184,9 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
     task = None
     try:
         if lease.isolation == "inline":
-            _run_inline(state, execution, clock)
+            _run_inline(state, execution)
         else:
-            task = engine.system._handlers.start(_run_on_loop(state, execution, lease, clock))
+            task = engine.system._handlers.start(_run_on_loop(state, execution, lease))
     finally:
         ended = clock()
         if task is None:
@@ -205,9 +205,9 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
         _hand_over(state, execution, lease, task)
 
 
-def _run_inline(state: EngineState, execution: Execution[Any], clock: Clock) -> None:
+def _run_inline(state: EngineState, execution: Execution[Any]) -> None:
     try:
-        result = perform(execution, clock)
+        result = perform(execution)
     except BaseException as error:
         state.settle(execution, False, error)
         if is_from_user(error):  # a Ctrl-C ends the program
@@ -216,9 +216,7 @@ def _run_inline(state: EngineState, execution: Execution[Any], clock: Clock) -> 
         state.settle(execution, True, result)
 
 
-async def _run_on_loop(
-    state: EngineState, execution: Execution[Any], lease: AnyLease, clock: Clock
-) -> None:
+async def _run_on_loop(state: EngineState, execution: Execution[Any], lease: AnyLease) -> None:
     """Run an async flow in the current task, and record its outcome."""
     # The task has a context of its own. asyncio begins to wait for a future there, and a nested
     # execution then looks for its parent.
@@ -227,7 +225,7 @@ async def _run_on_loop(
     interrupt = None
     outcome: Outcome
     try:
-        outcome = await steps_in(execution.context, drive(execution, clock))
+        outcome = await steps_in(execution.context, drive(execution))
     except KeyboardInterrupt as error:  # a Ctrl-C, as `drive` returns all other errors
         interrupt, outcome = error, (False, error)
     current_execution.set(before)  # the task may be used again

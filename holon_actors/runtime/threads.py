@@ -16,7 +16,7 @@ from contextlib import suppress
 from queue import SimpleQueue
 from typing import Any
 
-from holon_actors.runtime.attempt import Clock, begin, perform
+from holon_actors.runtime.attempt import begin, perform
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.planner import SLICE_S
@@ -67,7 +67,7 @@ class Completions:
 class WorkerThread:
     """A daemon thread that serves one executor."""
 
-    def __init__(self, name: str, completions: Completions, clock: Clock) -> None:
+    def __init__(self, name: str, completions: Completions, clock: Callable[[], float]) -> None:
         self._inbox: SimpleQueue[AnyLease | None] = SimpleQueue()
         self._completions = completions
         self._clock = clock
@@ -135,7 +135,7 @@ class WorkerThread:
             try:
                 # A withdrawn execution is skipped, but still reported, as the loop may have seen
                 # it as started.
-                result = perform(execution, clock) if begin(execution, lease, now) else None
+                result = perform(execution) if begin(execution, lease, now) else None
             except BaseException as error:  # noqa: BLE001  # handed to the caller of the execution
                 post(execution, lease, False, error)
             else:

@@ -216,7 +216,7 @@ class WorkerSlot:
         if execution.withdrawn:  # withdrawn while the worker started
             return False, None
         known, forget = worker.flows.note(code.key)
-        now = self._loop.time()
+        now = self._engine_state.workload.calls.clock()  # as for the spans of a trace
         limits = self._engine_state.limits
         request = WorkerRequest(
             flow_key=code.key,
