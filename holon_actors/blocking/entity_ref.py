@@ -13,6 +13,7 @@ from holon_actors.actors import ActorSystem, Request
 from holon_actors.blocking._loop import BlockedLoop, Loop, client_loop
 from holon_actors.durable.current import shared_system
 from holon_actors.durable.entities.refs import ASK_TIMEOUT_S, refs_in
+from holon_actors.durable.entities.router import client_system
 from holon_actors.errors import ConfigError
 from holon_actors.flows import active_probe
 from holon_actors.flows.durations import Duration
@@ -124,8 +125,7 @@ def _client_system() -> ActorSystem | None:
     if loop._loop is not asyncio.get_running_loop():
         return None
     if loop not in _systems:
-        system = _systems[loop] = ActorSystem("entity-client", attach=False)
-        Context().run(lambda: system.loop)  # starts it, without the context of this call
+        system = _systems[loop] = Context().run(client_system)  # without the context of this call
         atexit.register(_close_links, loop, system)
     return _systems[loop]
 

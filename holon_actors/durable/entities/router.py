@@ -8,7 +8,6 @@ import asyncio
 import weakref
 from collections.abc import AsyncIterator
 from contextlib import nullcontext, suppress
-from contextvars import copy_context
 from dataclasses import dataclass, field
 from hashlib import blake2b
 from math import inf
@@ -390,7 +389,7 @@ def client_system() -> ActorSystem:
     """Start an actor system for nothing but asks to entities, on the running event loop."""
     system = ActorSystem("entity-client", attach=False)
     system._only_asks = True
-    copy_context().run(lambda: system.loop)  # starts it, but not as the system of the caller
+    system._bind()
     return system
 
 
