@@ -299,3 +299,21 @@ async def test_a_client_does_not_wait_for_a_dead_host_when_it_shuts_down(world):
     began = world.sim.time()
     await world.client.shutdown()
     assert world.sim.time() - began < 0.1
+
+
+@simulated
+async def test_a_reminder_is_on_time_on_a_host_that_has_an_outdated_activation(world):
+    class Lasting(Account, idle_timeout="1h"):
+        pass
+
+    frozen, account = await world.start(entities=[Lasting]), world.client.ref(Lasting, "ada")
+    await account.ask(Deposit(1))
+    world.sim.pause(frozen)
+    other = await world.start(entities=[Lasting])
+    remind = action(lambda self: self.remind("r", action(lambda self: self.emit(1)), after=15))
+    await asyncio.sleep(15)
+    await world.engines[other].ref(Lasting, "ada").ask(remind)
+    world.sim.resume(frozen)
+    await world.stop(other)
+    await asyncio.sleep(17)
+    assert [each async for each in account.history()] == [(1, 1)]

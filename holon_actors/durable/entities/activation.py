@@ -22,7 +22,7 @@ from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.ledger import Ledger
 from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
 from holon_actors.durable.entities.states import EntityType, Loaded
-from holon_actors.durable.entities.turns import Handled, Turns
+from holon_actors.durable.entities.turns import Handled, Outcome, Turns
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import UsedId, id_rows
 from holon_actors.serving.errors import KeyReused
@@ -181,7 +181,7 @@ class Activation:
         outcome = self.turns.handle(
             partial(load_ask, ask.data, self.kind.cls), ask.sender, has_caller=True
         )
-        if isinstance(outcome, Handled | Exception):
+        if isinstance(outcome, Outcome):
             self._conclude(turn, outcome)
             return None
         return self._conclude_later(turn, outcome)
@@ -205,10 +205,10 @@ class Activation:
         rows = turn.lookup.result().rows[0]
         return UsedId.of(rows[0].value) if rows else self._ids.get(turn.id_key)
 
-    async def _conclude_later(self, turn: Turn, outcome: Awaitable[Handled | Exception]) -> None:
+    async def _conclude_later(self, turn: Turn, outcome: Awaitable[Outcome]) -> None:
         self._conclude(turn, await outcome)
 
-    def _conclude(self, turn: Turn, outcome: Handled | Exception) -> None:
+    def _conclude(self, turn: Turn, outcome: Outcome) -> None:
         ask, host = turn.ask, self.host
         if isinstance(outcome, Exception):
             host.counts[self.name.type, "failed"] += 1

@@ -8,11 +8,12 @@ entity after those turns, so no reply is stale.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.durable.entities.ledger import Ledger
 from holon_actors.durable.rows import keys
+from holon_actors.storage.store import Row
 
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost
@@ -66,7 +67,13 @@ class Commits:
         """Commit when the turns that are ready now have run."""
         if not self._is_scheduled and self._in_flight is None:
             self._is_scheduled = True
-            self._host.link.loop.call_soon(self._flush, context=self._host.context)
+            self._host.call_soon(self._flush)
+
+    def confirm(self, heads: Sequence[Row]) -> bool:
+        """Return whether a read of the head row shows the last write, and fence if it does not."""
+        if not any(row.stamp == self._ledger.stamp for row in heads):
+            self.fence()
+        return not self.is_fenced
 
     def fence(self) -> None:
         """Write nothing any more, and tell all who wait."""
@@ -99,7 +106,7 @@ class Commits:
         elif self._is_writing:
             is_owner = operation.result()
         else:
-            is_owner = any(row.stamp == ledger.stamp for row in operation.result().rows[0])
+            is_owner = self.confirm(operation.result().rows[0])
         if not is_owner:
             self.fence()
             return

@@ -7,7 +7,7 @@ import logging
 import math
 import re
 from collections import Counter, OrderedDict, deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -112,6 +112,7 @@ class EntityHost:
         self._balanced_for: object = None
         self._to_examine: deque[Activation] = deque()
         self._actor_count = 0
+        self._soon: list[Callable[[], None]] = []
 
     async def start(self, system: ActorSystem) -> None:
         """Open the resources of the entities, and put the offer into the lease."""
@@ -161,9 +162,21 @@ class EntityHost:
 
     def touch(self, activation: Activation) -> float:
         """Note that an entity is used now, and return the local time."""
-        with suppress(KeyError):
-            self.active[activation.name.type].move_to_end(activation.name.key)
+        entity_type, key = activation.name
+        if key in (of_type := self.active[entity_type]):
+            of_type.move_to_end(key)
         return self.link.local_time()
+
+    def call_soon(self, callback: Callable[[], None]) -> None:
+        """Like that of the event loop, but all activations share one of its callbacks."""
+        if not self._soon:
+            self.link.loop.call_soon(self._call_all, context=self.context)
+        self._soon.append(callback)
+
+    def _call_all(self) -> None:
+        callbacks, self._soon = self._soon, []
+        for callback in callbacks:
+            callback()
 
     def note_write(self, ledger: Ledger) -> None:
         """Act at once on the messages, jobs and reminders of a write."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.kernel.message import DeadLetterSuppression
 from holon_actors.durable import values
 from holon_actors.durable.entities.entity import JobUpdate
-from holon_actors.durable.entities.turns import Handled
+from holon_actors.durable.entities.turns import Handled, Outcome
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import DeadLetter, Reminder, Stored
 from holon_actors.durable.stored_errors import dump_error, error_text
@@ -93,12 +93,14 @@ class Inbox:
             self._signals.clear()
             return False, (0.0, 0.0)
         signals, failure = list(self._signals), ledger.head.failure
-        ranges = [keys.under(ledger.name.inbox, _PAGE)]
+        ranges = [keys.only(ledger.name.head), keys.under(ledger.name.inbox, _PAGE)]
         if failure is not None and failure[0].startswith(ledger.name.inbox):
             ranges.append(keys.only(failure[0]))
         snapshot = await host.reads.read(*ranges)
-        page, now, reached = snapshot.rows[0], snapshot.now, 0.0
-        first = [row for rows in snapshot.rows[1:] for row in rows]
+        (heads, page, *failed), now, reached = snapshot.rows, snapshot.now, 0.0
+        if not activation.commits.confirm(heads):  # it may not know the reminder that is due
+            return False, (now, reached)
+        first = [row for rows in failed for row in rows]
         rows = deque([*first, *(row for row in page if row not in first)])
         has_more = True
         for _ in range(_PAGE):
@@ -140,7 +142,7 @@ class Inbox:
         outcome: Any = None if turns.is_started else await turns.start()
         if outcome is None:
             outcome = turns.handle(partial(message_of, stored), stored.sender, has_caller=False)
-        if not isinstance(outcome, Handled | Exception):
+        if not isinstance(outcome, Outcome):
             outcome = await outcome
         if isinstance(outcome, Handled):
             ledger.consume(key, reminder, now)

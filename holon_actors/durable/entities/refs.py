@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
+from math import inf
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import Request, register_message
@@ -107,7 +108,7 @@ class EntityRef:
         self, message: Any, timeout: Duration | None, message_id: str | None, sender: Name | None
     ) -> Coroutine[Any, Any, Any]:
         is_default = timeout is ASK_TIMEOUT_S
-        timeout_s = None if timeout is None or timeout == float("inf") else timeout
+        timeout_s = None if timeout is None or timeout == inf else timeout
         if timeout_s is not None and not is_default:
             timeout_s = seconds_of("ask(timeout)", timeout_s)
         if message_id is not None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.durable import values
@@ -20,7 +21,7 @@ from holon_actors.durable.rows.entity_layouts import Name
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost
 
-__all__ = ["Handled", "Turns"]
+__all__ = ["Handled", "Outcome", "Turns"]
 
 _SLOW_TURN_S = 30.0
 _STOPPED_S = 10.0
@@ -29,7 +30,8 @@ _NOT_AWAITABLE = frozenset({int, str, bool, float, list, dict, tuple, type(None)
 _log = logging.getLogger("holon_actors.durable")
 
 
-class Handled(NamedTuple):
+@dataclass(slots=True)
+class Handled:
     """What a handler that has returned wants committed."""
 
     reply: bytes
