@@ -85,12 +85,13 @@ class DurableEngine:
         flows: Flows = (),
         schedules: durable.Schedule | Iterable[durable.Schedule] = (),
         system: ActorSystem | None = None,
+        *settings: Any,
         **options: Any,
     ) -> None:
         is_system = system is None or isinstance(system, ActorSystem)
         require("DurableEngine(system)", system, is_system, "blocking.ActorSystem(...) or None")
         inner = None if system is None else system._system
-        self._engine = durable.DurableEngine(store, flows, schedules, inner, **options)
+        self._engine = durable.DurableEngine(store, flows, schedules, inner, *settings, **options)
         self._given_loop = None if system is None else system._loop
         self._own_loop: Loop | None = None
         if self._engine._has_work:

@@ -13,6 +13,7 @@ from holon_actors.distributed.reports import JobInfo
 from holon_actors.durable import values
 from holon_actors.durable.host.journal import read_records
 from holon_actors.durable.host.polling import records_to_stop
+from holon_actors.durable.host.unreadable import Unreadable
 from holon_actors.durable.host.upkeep import expiry_of
 from holon_actors.durable.link import StoreLink
 from holon_actors.durable.new_jobs import NewJob
@@ -55,6 +56,7 @@ class JobStore:
         self.outcomes = Outcomes(self.link, context)
         self.host: Host | None = None
         self._retention_s = retention_s
+        self._unreadable = Unreadable()
         self.outcomes.is_here = lambda job_id: self.host is not None and job_id in self.host.runs
 
     async def find(self, job_id: str) -> JobRows:
@@ -216,7 +218,7 @@ class JobStore:
         ]
         found = islice(merge(*lists, reverse=True), most)
         rows = await self.link.get([keys.head(unpack(value)[0]) for _, value in found])
-        heads = (Head.of(row.value) for row in rows if row is not None)
+        heads = (job.head for job in map(self._unreadable.job_of, rows) if job is not None)
         return [head for head in heads if head.status in statuses]
 
     async def lists(self, statuses: Sequence[str] = STATUSES) -> list[bytes]:

@@ -136,6 +136,33 @@ async def test_removing_a_finished_sleep_does_not_end_a_later_one(world):
     assert 41 <= world.sim.time() < 43
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "ends_at"),
+    [
+        ([1, 100], [100], 101),
+        ([100], [70, 100], 170),
+        (["a", 100], [7, "a", 100], 107),
+        ([1, "a", 100], [7, 1, "a", 100], 108),
+        ([100, "a", 100], [7, "a", 100], 200),
+        ([1, "a", 100], [100, "a", 7], 101),
+    ],
+)
+@simulated
+async def test_a_sleep_that_has_started_keeps_its_end_when_others_change(
+    world, before, after, ends_at
+):
+    def version(parts):
+        stages = (world.step(each) if each == "a" else flows.sleep(each) for each in parts)
+        return flow(flows.pipe(*stages, flows.identity), name="job")
+
+    node = await world.start(version(before))
+    job = await world.client.submit("job", 1)
+    await asyncio.sleep(5)
+    await world.replace(node, version(after))
+    await job
+    assert ends_at <= world.sim.time() < ends_at + 2
+
+
 @simulated
 async def test_a_job_runs_on_its_version_while_an_engine_has_it_and_else_on_the_newest(world):
     def version(number):

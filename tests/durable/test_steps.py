@@ -312,6 +312,40 @@ async def test_a_result_that_cannot_be_stored_pauses_the_job_until_it_is_resumed
     assert await (await world.client.resume(submitted.id)) == "5"
 
 
+class Abort(BaseException):
+    pass
+
+
+@pytest.mark.parametrize("waits", [False, True])
+@simulated
+async def test_a_step_that_raises_a_base_exception_fails_once(world, waits):
+    @flow
+    async def work():
+        world.ran.append(("work", None))
+        if waits:
+            await asyncio.sleep(1)
+        raise Abort("enough")
+
+    await world.start(work)
+    with pytest.raises(Exception, match="enough"):
+        await world.client.execute(work)
+    assert world.runs == {"work": 1}
+
+
+@simulated
+async def test_crashes_with_another_cause_do_not_use_up_the_attempts_of_a_step(world):
+    work = world.step("work", seconds=5)
+    node = await world.start(work, lease=1)
+    job = await world.client.submit(work, 1)
+    for attempt in range(1, 5):
+        await world.until_ran("work", attempt)
+        node = await world.replace(node, work, lease=1)
+    for _ in range(5):
+        await asyncio.sleep(1.5)
+        node = await world.replace(node, work, lease=1)
+    assert await job == 1
+
+
 @simulated
 async def test_a_step_that_is_in_flight_during_five_crashes_is_poison_and_others_are_not(world):
     @flow

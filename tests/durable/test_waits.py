@@ -161,6 +161,26 @@ async def test_a_child_whose_flow_nobody_has_registered_runs_beside_its_parent(w
 
 
 @simulated
+async def test_an_engine_learns_the_flows_of_unlisted_children_from_a_waiting_parent(world):
+    hidden = {"inner": flow(flows.sleep(200) | flows.identity, name="inner")}
+
+    async def outer(n):
+        return await flows.child(hidden["inner"])(n)
+
+    hidden["outer"] = flow(outer, durable=True)
+
+    @durable
+    async def job(n):
+        return await flows.child(hidden["outer"])(n)
+
+    node = await world.start(job)
+    submitted = await world.client.submit(job, 4)
+    await asyncio.sleep(100)
+    await world.replace(node, job)
+    assert await submitted == 4
+
+
+@simulated
 async def test_a_cancelled_parent_waits_for_the_cleanup_of_its_child(world):
     undo_child, undo_parent = world.step("undo child", seconds=5), world.step("undo parent")
 

@@ -10,6 +10,7 @@ from contextvars import Context
 from functools import partial
 from typing import Any
 
+from holon_actors.durable.host.children import UnknownChildren
 from holon_actors.durable.host.duties import Duty
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.leases import Leases
@@ -71,6 +72,7 @@ class Host:
             Duty("retention", partial(delete_expired, link, self.unreadable)),
             Duty("paused-jobs", self.changed_jobs.retry),
             Duty("ownership", self.leases.recover_own),
+            Duty("children", UnknownChildren(self).look),
         ]
         self._max_concurrency = max_concurrency
         self._load = 0

@@ -69,7 +69,9 @@ class Operations:
             self._accept_work(call)
         else:
             if is_new:
-                self._journal.begin(call, "waiting").due = self._due(call)
+                record = self._journal.begin(call, "waiting")
+                record.due = self._due(call)
+                record.length = call.subject.length if call.kind == "sleep" else None
             self.waits.add(call)
 
     def _accept_work(self, call: Call) -> None:

@@ -39,6 +39,9 @@ _SUSPECT_CRASHES = 2
 # Steps that were in flight during several crashes run one at a time, so that the next crash is
 # blamed on one of them only.
 _SUSPECTS = Limit("suspects", 1)
+# By the number of crashes: how long such a step lets those with fewer go first. Its last attempt
+# also waits until the engine has lasted for a while, as the crashes may have another cause.
+_SUSPECT_DELAYS_S = {3: 0.25, 4: 1.5}
 # For steps in worker processes that have no limit of their own: a process for each slot of the
 # engine would be too many.
 _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1))
@@ -115,13 +118,11 @@ class StepRun:
             execution = self._submit(is_durable)
             if not execution.done():
                 outcome = partial(self._outcome_of, execution)
-                self._task = self._run.host.spawn(self._perform(outcome), self._context)
+                self._task = self._run.host.spawn(self._perform(outcome), self._context.copy())
                 return
             self._succeed(self._result_of(execution))
-        except (_Interrupted, asyncio.CancelledError):
-            pass
-        except Exception as error:  # noqa: BLE001  # the outcome of the step
-            self._fail(error)
+        except BaseException as error:  # noqa: BLE001
+            self._take_error(error)
         finally:
             if self._task is None:
                 self._end()
@@ -131,10 +132,8 @@ class StepRun:
     async def _perform(self, outcome: Callable[[], Awaitable[Any]]) -> None:
         try:
             self._succeed(await outcome())
-        except (_Interrupted, asyncio.CancelledError):
-            pass
-        except Exception as error:  # noqa: BLE001  # the outcome of the step
-            self._fail(error)
+        except BaseException as error:  # noqa: BLE001
+            self._take_error(error)
         finally:
             self._end()
 
@@ -143,6 +142,8 @@ class StepRun:
         self._run.note_first_turn()
         if self._is_interrupted:
             raise _Interrupted
+        if delay_s := _SUSPECT_DELAYS_S.get(self._crashes):
+            await asyncio.sleep(delay_s)
         call: AsyncCall = self._within_limits
         for flow in reversed(self._step.pacing):
             call = flow.body.asynchronous(Wiring(flow.label, [call]))
@@ -157,7 +158,8 @@ class StepRun:
             for permit in (*shared, *own):
                 if permit in shared:
                     run.permits[permit] = None
-                await host.limits.hold(permit, priority)
+                is_suspect = permit.limit is _SUSPECTS
+                await host.limits.hold(permit, -self._crashes if is_suspect else priority)
             self._note_needs_slot()
             run.wake()
             self._release = await host.slots.acquire(priority)
@@ -181,12 +183,16 @@ class StepRun:
 
     # --- for both ---
 
+    @property
+    def _crashes(self) -> int:
+        return 0 if self.call.record is None else self.call.record.crashes
+
     def _limits(self) -> list[Limit]:
-        step, record = self._step, self.call.record
+        step = self._step
         limits = list(step.limits)
         if not limits and self._run.host.is_in_process(step):
             limits.append(_PROCESSES)
-        if record is not None and record.crashes >= _SUSPECT_CRASHES:
+        if self._crashes >= _SUSPECT_CRASHES:
             limits.append(_SUSPECTS)
         return limits
 
@@ -252,7 +258,16 @@ class StepRun:
             if not self.call.future.done():
                 self._run.pause(pause_for(error, f"the result of step {name!r}", name, record))
 
-    def _fail(self, error: Exception) -> None:
+    def _take_error(self, error: BaseException) -> None:
+        """Record an error if it is the outcome of the step. Without one, the step runs again."""
+        if isinstance(error, _Interrupted | asyncio.CancelledError):
+            return
+        has_ended = self._execution is not None and self._execution.done()
+        if isinstance(error, KeyboardInterrupt) or not (has_ended or isinstance(error, Exception)):
+            raise error
+        self._fail(error)
+
+    def _fail(self, error: BaseException) -> None:
         journal, step = self._run.journal, self._step
         if isinstance(error, EngineClosed) and self._run.host.engine.state != "running":
             self._run.release()

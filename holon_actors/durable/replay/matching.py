@@ -13,10 +13,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
+from functools import partial
 from heapq import heappop, heappush
 from typing import NamedTuple
 
 from holon_actors.durable.replay.calls import Call
+from holon_actors.durable.replay.sleeps import AddedSleeps, past_removed_sleeps
 from holon_actors.durable.rows.layouts import Record
 
 __all__ = ["Decision", "Pause", "Replay", "Start"]
@@ -70,6 +72,7 @@ class Replay:
             self._by_content.setdefault((each.kind, each.name, each.digest), deque()).append(each)
         self._owed = {each.seq: each for each in every if each.has_effects and not each.is_exempt}
         self._passed: set[int] = set()
+        self._added_sleeps = AddedSleeps()
         self._newest_requested = 0
         self._counts: dict[int, dict[_Identity, int]] = {}  # by loop
         self._answerable: dict[int, Call] = {}  # by the order of their results
@@ -105,17 +108,31 @@ class Replay:
         counts = self._counts.setdefault(call.loop, {})
         identity = _identity(call)
         call.number = counts.get(identity, 0)
+        if call.kind == "sleep" and self._unrequested:
+            call.number = past_removed_sleeps(call, partial(self._numbered, call))
         counts[identity] = call.number + 1
 
     def request(self, call: Call) -> None:
         """Take in a numbered call."""
-        if self._unrequested and call.record is None:
-            record = self._by_place.get((call.loop, _identity(call), call.number))
-            if record is not None and record.seq in self._unrequested:
-                self._match(call, record)
-                return
-            self._unmatched.append(call)
-        self._hold(call, is_new=True)
+        may_match = bool(self._unrequested) and call.record is None
+        if may_match and (record := self._numbered(call, call.number)) is not None:
+            self._match(call, record)
+        else:
+            self._unmatched += [call] if may_match else []
+            self._hold(call, is_new=True)
+        is_moved = may_match and call.record is None and call.kind != "sleep"
+        moved = self._with_same_content(call) if is_moved else ()
+        self._added_sleeps.note(call, moved[0] if moved else call.record)
+
+    def _with_same_content(self, call: Call) -> deque[Record]:
+        records = self._by_content.get((call.kind, call.name, call.digest), deque())
+        while records and records[0].seq not in self._unrequested:
+            records.popleft()
+        return records
+
+    def _numbered(self, call: Call, number: int) -> Record | None:
+        record = self._by_place.get((call.loop, _identity(call), number))
+        return record if record is not None and record.seq in self._unrequested else None
 
     def end(self, call: Call) -> None:
         """Forget a call that has its result, or that the code no longer waits for."""
@@ -253,9 +270,7 @@ class Replay:
         """Give new calls the records with their name and input, as code may have moved them."""
         calls, self._unmatched = self._unmatched, []
         for call in calls:
-            records = self._by_content.get((call.kind, call.name, call.digest), deque())
-            while records and records[0].seq not in self._unrequested:
-                records.popleft()
+            records = self._with_same_content(call)
             if call.future.done():
                 continue
             if (

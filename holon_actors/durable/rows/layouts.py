@@ -20,6 +20,8 @@ STATUSES = ("queued", "running", "waiting", "paused", "done", "failed", "cancell
 
 Kind = Literal["step", "sleep", "backoff", "timeout", "event", "child", "loop", "stop"]
 
+_DAMAGED = "the store has a damaged row: restore it from a backup"
+
 
 def pack(*values: Any) -> bytes:
     """Return plain values as the value of a row."""
@@ -29,10 +31,14 @@ def pack(*values: Any) -> bytes:
 
 
 def unpack(data: bytes) -> list[Any]:
-    """Return the values of a row. Raises `ConfigError` if it has a newer format."""
+    """Return the values of a row. Raises `ConfigError` if it is damaged or has a newer format."""
     values: list[Any]
-    number, *values = msgpack.unpackb(data, unicode_errors="surrogatepass")
-    if number > FORMAT:
+    try:
+        number, *values = msgpack.unpackb(data, unicode_errors="surrogatepass")
+        is_newer = number > FORMAT
+    except (ValueError, TypeError) as error:
+        raise ConfigError(_DAMAGED) from error
+    if is_newer:
         raise ConfigError(
             f"the store has a row of format {number}, and this version of Holon reads format"
             f" {FORMAT}: upgrade Holon"
@@ -56,7 +62,10 @@ class Layout:
     @classmethod
     def of(cls, data: bytes) -> Self:
         """Return what the value of a row holds."""
-        return cls(*unpack(data))
+        try:
+            return cls(*unpack(data))
+        except TypeError as error:
+            raise ConfigError(_DAMAGED) from error
 
 
 @dataclass(slots=True)
@@ -136,7 +145,8 @@ class Record(Layout):
     error: str = ""
     is_large: bool = False  # `inline` is empty, and the result has a row of its own
     inline: bytes = b""  # the result, or the error
-    data: bytes = field(default=b"", init=False)  # the same, wherever it is stored
+    length: float | None = None  # of a sleep: the seconds or the time that the code has given
+    data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @property
     def has_result(self) -> bool:

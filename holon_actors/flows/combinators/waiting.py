@@ -118,6 +118,11 @@ class SleepBody(Body):
         """Always True."""
         return True
 
+    @property
+    def length(self) -> float | None:
+        """The one of `seconds` and `until` that is given."""
+        return self.until if self.seconds is None else self.seconds
+
     def details(self) -> dict[str, Any]:
         if self.until is None:
             return {"seconds": self.seconds}

@@ -1,0 +1,70 @@
+"""Finds the flows of child jobs that no engine has registered.
+
+An engine learns such a flow when it runs the parent. After a restart the parent may be waiting
+outside of any memory, and has to be replayed for that.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holon_actors.durable.idling import Idle
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.job_rows import JobRows
+from holon_actors.durable.rows.layouts import unpack
+from holon_actors.storage.store import Range
+
+if TYPE_CHECKING:
+    from holon_actors.durable.host.host import Host
+
+__all__ = ["UnknownChildren"]
+
+_EVERY_S = 2.0
+
+
+class UnknownChildren:
+    """Replays the parent of the first queued job of each flow that this engine does not know."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
+
+    async def look(self) -> Idle:
+        """Look at the queue of each flow."""
+        host, start, parents = self._host, keys.QUEUE, set()
+        offered = [name for lease in host.leases.peers.leases for name, _ in lease.flows]
+        known = {keys.queue(name) for name in (*offered, *host.registry.names(host.leases.peers))}
+        while True:
+            wanted = Range(start, keys.after(keys.QUEUE), 1)
+            (rows,) = (await host.link.read([wanted], patient=True)).rows
+            if not rows:
+                self._replayed &= parents
+                return Idle(_EVERY_S)
+            queue = keys.with_next_text(rows[0].key, keys.QUEUE)
+            start = keys.after(queue)
+            if queue not in known and (parent := await self._parent_of(unpack(rows[0].value)[0])):
+                parents.add(parent.head.nonce)
+                await self._replay(parent)
+
+    async def _parent_of(self, job_id: str) -> JobRows | None:
+        """Return the nearest job above one that this engine can run."""
+        host, job = self._host, await self._job(job_id)
+        while job is not None and job.head.parent is not None:
+            parent_id, nonce = job.head.parent
+            job = await self._job(parent_id)
+            if job is None or job.head.nonce != nonce:
+                break
+            if host.registry.flow_of(job.head, host.leases.peers) is not None:
+                return job
+        return None
+
+    async def _job(self, job_id: str) -> JobRows | None:
+        (row,) = await self._host.link.get([keys.head(job_id)], patient=True)
+        return self._host.unreadable.job_of(row)
+
+    async def _replay(self, parent: JobRows) -> None:
+        head = parent.head
+        if head.status == "waiting" and head.owner is None and head.nonce not in self._replayed:
+            claimed = self._host.claim(parent)
+            if claimed is not None and await claimed:
+                self._replayed.add(head.nonce)

@@ -1,0 +1,68 @@
+"""Tells sleeps apart after a change of the code.
+
+Sleeps have no name, and one whose duration has changed keeps its record. So they are matched by
+their order, and their lengths only show whether the code has removed or added one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from holon_actors.durable.replay.calls import Call
+from holon_actors.durable.rows.layouts import Record
+
+__all__ = ["AddedSleeps", "past_removed_sleeps"]
+
+
+def past_removed_sleeps(call: Call, numbered: Callable[[int], Record | None]) -> int:
+    """Return the number of the record that a sleep continues. It is a later one if that has its
+    length, and only finished sleeps lie before it. `numbered` finds the records of its scope.
+    """
+    record = numbered(call.number)
+    while record is not None and record.length != call.subject.length:
+        following = numbered(record.number + 1)
+        is_next = following is not None and following.seq - 1 == record.order
+        record = following if is_next else None
+    return call.number if record is None else record.number
+
+
+class _Replaced(NamedTuple):
+    """In place of the body of a sleep: the time to wait, and the length that the code has given."""
+
+    seconds: float | None
+    until: float | None
+    length: float
+
+
+class _Taken(NamedTuple):
+    record: Record
+    by: Call
+    added: Any  # the body of the first sleep that has taken another's record
+
+
+class AddedSleeps:
+    """An added sleep takes the record of the next one, as it looks like a change of its duration.
+    When that one follows after all, it waits for the time of the added one instead.
+    """
+
+    def __init__(self) -> None:
+        self._taken: dict[tuple[int, str], _Taken] = {}
+
+    def note(self, call: Call, record: Record | None) -> None:
+        """Take in a call, with the record that it continues."""
+        if not self._taken and call.kind != "sleep":
+            return
+        place = call.loop, call.scope
+        taken = self._taken.pop(place, None)
+        if call.kind != "sleep":
+            if taken is not None and record is not None and record.seq < taken.record.seq:
+                self._taken[place] = taken
+            return
+        body = call.subject
+        if taken is not None and taken.by.future.done() and taken.record.length == body.length:
+            body = taken.added
+        if record is None:
+            call.subject = _Replaced(body.seconds, body.until, call.subject.length)
+        elif record.length != call.subject.length:
+            self._taken[place] = _Taken(record, call, body)
