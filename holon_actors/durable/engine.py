@@ -20,6 +20,7 @@ from holon_actors.durable.entities.refs import EntityRef, bound_ref
 from holon_actors.durable.entities.states import allow_classes_of
 from holon_actors.durable.host.duties import DurableSupervisor
 from holon_actors.durable.host.host import Host
+from holon_actors.durable.host.preparation import prepare_steps
 from holon_actors.durable.host.registry import Registry
 from holon_actors.durable.job_store import JobStore
 from holon_actors.durable.metrics import EngineMetrics
@@ -107,6 +108,7 @@ class DurableEngine(JobClient):
         self._isolation = isolation
         self._given_system = system
         self._given_engine: Engine | None = None  # a server's, so that they share resources
+        self._prepares = False  # set by servers and workers: resources open before any job runs
         self._host: Host | None = None
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[None] | None = None
@@ -196,7 +198,7 @@ class DurableEngine(JobClient):
         if self._given_engine is None:
             await engine.start()
             self._parts.push_async_callback(engine.shutdown, 0.0)
-        self._registry.find_fallbacks()
+        await self._find_steps(engine)
         jobs = JobStore(self._store, self._retention_s, context)
         host = self._host = Host(
             *(jobs.link, self._registry, engine, context),
@@ -235,6 +237,13 @@ class DurableEngine(JobClient):
             name="durable" if system is None else None,
         )
         self._parts.callback(self._supervisor.kill)
+
+    async def _find_steps(self, engine: Engine) -> None:
+        registry = self._registry
+        registry.find_fallbacks()
+        if self._prepares:
+            flows = [each.flow for each in registry.catalog if each.name not in registry.lacking]
+            await prepare_steps(engine, flows, registry.labels)
 
     def _on_actors_stopped(self) -> None:
         """Stop running jobs if the actor system has ended without a `shutdown` of the engine."""

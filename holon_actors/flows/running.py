@@ -38,6 +38,7 @@ class Origin(NamedTuple):
     peer: str | None = None
     key: bytes | None = None
     timestamp_ms: int | None = None  # since 1970
+    job_id: str | None = None  # of a coordinator's job
 
 
 class StepInfo(NamedTuple):
@@ -70,8 +71,8 @@ class CallInfo:
 
     @property
     def job_id(self) -> str | None:
-        """The id of the durable job that is running, or None. It is also None in a run that
-        several jobs may share: under `memoize`, or in a `batch` or `debounce` of several jobs.
+        """The id of the running job, of a store or a coordinator, or None. It is also None in a
+        `batch` or `debounce` of several jobs, and under `memoize` in a durable job.
         """
         return self._job_id
 
@@ -113,9 +114,9 @@ class CallInfo:
 
 def current_call() -> CallInfo:
     """Return what is known about the running call. It works in any stage and isolation."""
-    step = current_step.get()
-    job_id = None if step is None else step.job_id or None
-    return CallInfo(current_caller.get(), current_origin.get(), job_id)
+    step, origin = current_step.get(), current_origin.get()
+    job_id = origin.job_id if step is None else step.job_id or None
+    return CallInfo(current_caller.get(), origin, job_id)
 
 
 def idempotency_key() -> str:

@@ -16,7 +16,7 @@ from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.requirements import labels_of, stages_of
 from holon_actors.serving.catalog import Catalog, Flows
 
-__all__ = ["Registry"]
+__all__ = ["Registry", "named_in"]
 
 AnyFlow = Flow[Any, Any]
 
@@ -79,7 +79,7 @@ class Registry:
                 if isinstance(stage.body, ChildBody):
                     self.add_fallback(stage.body.flow)
                 elif stage.meta.durable and not stage.body.parts:
-                    named, starts_children = _named_in(stage.body.wrapped_function)
+                    named, starts_children = named_in(stage.body.wrapped_function)
                     pending += named
                     for each in named if starts_children else ():
                         self.add_fallback(each)
@@ -131,7 +131,7 @@ def _own_labels(flow: AnyFlow) -> frozenset[str]:
     return given.union(*map(_own_labels, parts))
 
 
-def _named_in(function: Any) -> tuple[list[AnyFlow], bool]:
+def named_in(function: Any) -> tuple[list[AnyFlow], bool]:
     """Return the flows that a function refers to, and whether it refers to `flows.child`."""
     code = getattr(function, "__code__", None)
     if code is None:
