@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.actors import Actor, ActorRef, Terminated
+from holon_actors.actors import Actor, ActorRef, DeferredReply, Terminated
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.kept import KeptSent, ReadKept
@@ -32,7 +32,13 @@ from holon_actors.distributed.messages import (
     WorkerReady,
 )
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
-from holon_actors.distributed.reports import DescribeJob, DescribeJobs, DescribeWorkers, NotLeading
+from holon_actors.distributed.reports import (
+    DescribeJob,
+    DescribeJobs,
+    DescribeWorkers,
+    JobPage,
+    NotLeading,
+)
 
 __all__ = ["ACTOR_NAME", "CoordinatorActor", "Drain", "Lead"]
 
@@ -70,6 +76,14 @@ class Drain:
 
 class _Tick:
     """A timer message."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Search:
+    """A timer message: continue a search for jobs."""
+
+    steps: Iterator[JobPage | None]
+    reply: DeferredReply
 
 
 class CoordinatorActor(Actor):
@@ -132,6 +146,8 @@ class CoordinatorActor(Actor):
             case _Tick():
                 if self._runner is not None:
                     self._runner.tick(expects_workers=bool(self._busy))
+            case _Search():
+                self._search(message)
             case DescribeJob() | DescribeJobs() | DescribeWorkers() | ReadKept():
                 self._on_question(message)
             case _:
@@ -167,13 +183,20 @@ class CoordinatorActor(Actor):
             case DescribeJob(job=job, log_from=log_from, recent=recent):
                 self.reply(runner.reports.details(job, log_from, recent=recent))
             case DescribeJobs(most=most, offset=int(offset), text=text, status=status):
-                self.reply(runner.reports.search(text, status, offset, most))
+                steps = runner.reports.search(text, status, offset, most)
+                self._search(_Search(steps, self.defer_reply()))
             case DescribeWorkers():
                 self.reply(runner.workers.describe())
             case DescribeJobs(most=most):
                 self.reply(runner.reports.newest(most))
             case ReadKept():
                 runner.kept.read(message, self.defer_reply().send)
+
+    def _search(self, search: _Search) -> None:
+        if (page := next(search.steps)) is None:
+            self.schedule(0, search)
+        else:
+            search.reply.send(page)
 
     def _on_link(self, message: Linked | NotLinked) -> None:
         self._busy.discard(message.url)

@@ -21,6 +21,7 @@ from holon_actors.distributed.reports import JobDetails, JobInfo, JobPage, JobTr
 __all__ = ["JobReports"]
 
 _RECENT_MAX = 100  # of the failed jobs that were not submitted, and as many of the others
+_SEARCHED_MAX = 5_000  # jobs at a time, which take about 2 ms
 
 
 class _Ended(NamedTuple):
@@ -64,19 +65,26 @@ class JobReports:
         kept = self._failed if end.status == "failed" else self._others
         kept.append(_Ended(end, *facts, self._clock(), job.times, job.log))
 
-    def search(self, text: str, status: str, offset: int, most: int) -> JobPage:
-        """Return the jobs with `text` in their id or flow, and with `status` unless it is ""."""
-        text, offset, most = text.casefold(), max(0, offset), max(0, most)
-        found = (
-            job_id
-            for _, job_id, flow, its_status in self._summaries()
-            if (not status or its_status == status)
-            and (text in job_id.casefold() or text in flow.casefold())
-        )
-        ids = list(islice(found, offset, offset + most + 1))
-        return JobPage([self._info(job_id) for job_id in ids[:most]], len(ids) > most)
+    def search(self, text: str, status: str, offset: int, most: int) -> Iterator[JobPage | None]:
+        """Find the jobs with `text` in their id or flow, and with `status` unless it is "". Yields
+        None whenever the caller should let other work go first, and at last the page.
+        """
+        text, found = text.casefold(), list[JobInfo]()
+        for number, (_, job_id, flow, its_status) in enumerate(self._summaries(status), 1):
+            if (not status or its_status == status) and (
+                text in job_id.casefold() or text in flow.casefold()
+            ):
+                offset -= 1
+                if offset < 0 and (info := self._info(job_id)) is not None:
+                    if len(found) >= most:
+                        yield JobPage(found, True)
+                        return
+                    found.append(info)
+            if number % _SEARCHED_MAX == 0:
+                yield None
+        yield JobPage(found, False)
 
-    def _summaries(self) -> Iterator[tuple[float, str, str, str]]:
+    def _summaries(self, status: str) -> Iterator[tuple[float, str, str, str]]:
         """Yield the start, id, flow and status of each job, the newest first."""
         shift_s, table, running = self._wall() - self._clock(), self._store.table.jobs, self._jobs
         ended = {
@@ -92,17 +100,16 @@ class JobReports:
             if key not in table
         ]
         unstored.sort(reverse=True)
-        return merge(unstored, table.summaries(), key=itemgetter(0), reverse=True)
+        return merge(unstored, table.summaries(status), key=itemgetter(0), reverse=True)
 
-    def _info(self, job_id: str) -> JobInfo:
+    def _info(self, job_id: str) -> JobInfo | None:
         shift_s = self._wall() - self._clock()
         if (job := self._jobs.get(job_id)) is not None:
             return self._of_running(job, shift_s)
         if (stored := self._store.table.jobs.get(job_id)) is not None:
             return _of_stored(stored)
         ended = self._recent(job_id)
-        assert ended is not None
-        return _of_ended(ended, shift_s)
+        return None if ended is None else _of_ended(ended, shift_s)
 
     def _recent(self, job_id: str) -> _Ended | None:
         kept = (*self._others, *self._failed)

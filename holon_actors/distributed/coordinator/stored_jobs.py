@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Iterator, MutableMapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
+from itertools import filterfalse, islice
 from operator import attrgetter
 from typing import Any
 
@@ -25,6 +26,7 @@ __all__ = ["StoredJob", "StoredJobs", "StoredResults"]
 
 _RECENT = 250  # finished jobs that stay objects, as they may be read soon
 _ENCODED_MAX = 2**14  # bytes of results; there are few jobs with more
+_NEWEST = 1_000  # ids that are copied first, as most searches end within them
 
 _FOR_TASKS = ("others", "context", "code", "composition")
 _OPENED = [each.name for each in fields(OpenJob) if each.name not in _FOR_TASKS]
@@ -114,9 +116,12 @@ class StoredJobs(MutableMapping[str, StoredJob]):
     def __init__(self) -> None:
         self._jobs: dict[str, StoredJob | _Encoded] = {}
         self._recent: deque[str] = deque()
+        self._undone: dict[str, None] = {}  # the ids of all but those that are done for good
 
     def note_finished(self, job_id: str) -> None:
         """Take in that a job has ended."""
+        if _is_done(self[job_id]):
+            self._undone.pop(job_id, None)
         self._recent.append(job_id)
         if len(self._recent) > _RECENT:
             self._encode(self._recent.popleft())
@@ -150,12 +155,15 @@ class StoredJobs(MutableMapping[str, StoredJob]):
             return None
         return job.finished_at, job.result_bytes()
 
-    def summaries(self) -> Iterator[tuple[float, str, str, str]]:
-        """Yield when each job was accepted, its id, flow and status; the newest first."""
-        for job_id, job in reversed(self._jobs.items()):
+    def summaries(self, status: str = "") -> Iterator[tuple[float, str, str, str]]:
+        """Yield when each job was accepted, its id, flow and status; the newest first. Jobs that
+        have another `status` may be left out. Jobs may be added and deleted meanwhile.
+        """
+        for job_id in _newest_first(self._jobs if status in ("", "done") else self._undone):
+            job = self._jobs.get(job_id)
             if isinstance(job, tuple):
                 yield job[3], job_id, job[4], job[5]
-            else:
+            elif job is not None:
                 yield job.accepted_at, job_id, job.opened.flow, job.status
 
     def copies(self) -> Iterator[StoredJob]:
@@ -168,9 +176,12 @@ class StoredJobs(MutableMapping[str, StoredJob]):
 
     def __setitem__(self, job_id: str, job: StoredJob) -> None:
         self._jobs[job_id] = job
+        if not _is_done(job):
+            self._undone[job_id] = None
 
     def __delitem__(self, job_id: str) -> None:
         del self._jobs[job_id]
+        self._undone.pop(job_id, None)
 
     def __contains__(self, job_id: object) -> bool:
         return job_id in self._jobs
@@ -183,6 +194,16 @@ class StoredJobs(MutableMapping[str, StoredJob]):
 
     def __len__(self) -> int:
         return len(self._jobs)
+
+
+def _is_done(job: StoredJob) -> bool:
+    return job.status == "done" and not job.input  # with its input it may run again
+
+
+def _newest_first(ids: dict[str, Any]) -> Iterator[str]:
+    newest = list(islice(reversed(ids), _NEWEST))
+    yield from newest
+    yield from filterfalse(set(newest).__contains__, reversed(list(ids)))
 
 
 def _is_plain(results: StoredResults) -> bool:

@@ -13,7 +13,8 @@ from holon_actors.actors import DeadLetter
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.following import followed
 from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
-from holon_actors.distributed.coordinator import stored_jobs
+from holon_actors.distributed.coordinator import job_reports, stored_jobs
+from holon_actors.distributed.messages import OpenJob
 from holon_actors.errors import HolonError
 from holon_actors.viz.dashboard import cluster_api
 from holon_actors.viz.dashboard.cluster_api import Cluster, code_differences
@@ -56,6 +57,8 @@ async def test_jobs_are_searched_and_paged_the_newest_first(
 ) -> None:
     monkeypatch.setattr(cluster_api, "PAGE_SIZE", 2)
     monkeypatch.setattr(stored_jobs, "_RECENT", 1)  # so that most are encoded
+    monkeypatch.setattr(stored_jobs, "_NEWEST", 1)
+    monkeypatch.setattr(job_reports, "_SEARCHED_MAX", 1)
     with pytest.raises(ZeroDivisionError):
         await (await coordinator.submit(invert, 0, id="Zero"))
     for number in (1, 2, 3):
@@ -64,10 +67,23 @@ async def test_jobs_are_searched_and_paged_the_newest_first(
     assert await ids(cluster, page="2") == (["job-1", "Zero"], False)
     assert await ids(cluster, q="zER") == (["Zero"], False)
     assert await ids(cluster, q="invert", status="done", page="2") == (["job-1"], False)
+    assert await ids(cluster, status="failed") == (["Zero"], False)
     with pytest.raises(ValueError, match="page must be a whole number from 1"):
         await ids(cluster, page="0")
     with pytest.raises(HolonError, match="has no job 'other'"):
         await cluster.job(Request({"id": "other"}))
+
+
+def test_a_search_for_failed_jobs_skips_those_that_are_done_and_jobs_may_change_meanwhile() -> None:
+    jobs = stored_jobs.StoredJobs()
+    for name, status in {"a": "failed", "b": "failed", "c": "done", "d": "failed"}.items():
+        job = jobs[name] = stored_jobs.StoredJob(OpenJob(id=name, flow="f"), [], 0.0, 0)
+        job.status = status
+        jobs.note_finished(name)
+    found = (summary[1] for summary in jobs.summaries("failed"))
+    assert next(found) == "d"
+    del jobs["b"]
+    assert list(found) == ["a"]
 
 
 async def test_the_failed_item_of_a_map_is_kept_after_many_other_jobs(
