@@ -156,7 +156,7 @@ class Shell:
     def _start(self, line: str) -> None:
         with (self.folder / "beside.log").open("ab") as log:
             process = subprocess.Popen(
-                ["/bin/sh", "-c", f"exec {line}"],
+                ["/bin/sh", "-c", f"exec env {line}"],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

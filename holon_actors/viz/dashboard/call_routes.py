@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from contextlib import suppress
 from typing import Any
 
@@ -75,7 +75,7 @@ class CallRoutes:
             "more": len(rows[_FLOWS_MAX:]),
             "engines": [
                 {"process": each.process, **{key: each.described[key] for key in ("name", "stats")}}
-                for each in engines
+                for each in sorted(engines, key=lambda each: (len(each.process), each.process))
                 if each.is_running
             ],
             "older": _has_older(engines),
@@ -95,7 +95,7 @@ class CallRoutes:
             "course": course_of(parts, now, window_s),
             "causes": _causes([cause for each in listed for cause in each["causes"]]),
             "slow": _slowest(slow),
-            "graph": next((flow for flow in described if flow["name"] == name), None),
+            "graph": _graph([flow for flow in described if flow["name"] == name]),
             "older": _has_older(having),
         }
 
@@ -134,6 +134,29 @@ def _running(engines: list[SeenEngine]) -> Counter[str]:
 
 def _has_older(engines: list[SeenEngine]) -> bool:
     return any(not each.keeps_calls for each in engines)
+
+
+def _graph(graphs: list[dict[str, Any]]) -> dict[str, Any] | None:
+    """Return the first graph of a flow, with the timings of all engines."""
+    if not graphs:
+        return None
+    timings = defaultdict(list)
+    for node in (node for graph in graphs for node in graph["nodes"] if node["timing"]):
+        timings[node["id"]].append(node["timing"])
+    nodes = [node | {"timing": _total(timings[node["id"]])} for node in graphs[0]["nodes"]]
+    return graphs[0] | {"nodes": nodes}
+
+
+def _total(timings: list[dict[str, Any]]) -> dict[str, Any] | None:
+    runs = sum(each["runs"] for each in timings)
+    if not runs:
+        return None
+    return {
+        "runs": runs,
+        "failed": sum(each["failed"] for each in timings),
+        "mean_s": sum(each["mean_s"] * each["runs"] for each in timings) / runs,
+        "max_s": max(each["max_s"] for each in timings),
+    }
 
 
 async def _listed(engine: SeenEngine, flow: str) -> dict[str, Any]:

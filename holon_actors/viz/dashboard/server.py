@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import asdict
@@ -27,22 +28,18 @@ from holon_actors.viz.dashboard.control import request_of
 from holon_actors.viz.dashboard.facts import Facts
 from holon_actors.viz.dashboard.feed import Cursor, Feed, Look
 from holon_actors.viz.dashboard.guards import HEADERS, is_of, may_control, names_loopback
+from holon_actors.viz.dashboard.page_files import page_files
 from holon_actors.viz.dashboard.parts import PartsReader
 from holon_actors.viz.dashboard.routes import Request, Route, Shown, apis_of
 from holon_actors.viz.dashboard.source import RequestRefused, Source
 
 __all__ = ["PageServer"]
 
-PAGE = Path(__file__).parent / "page"
 PAGES_MAX = 50  # that are open at a time
-_TYPES = {
-    ".css": "text/css",
-    ".html": "text/html",
-    ".js": "text/javascript",
-    ".svg": "image/svg+xml",
-}
 _BODY_MAX = 1_000_000
 _UNREAD_MAX = 20
+# Classes of actors whose messages have the inputs of flows and entities.
+_WITH_INPUTS = re.compile(r"holon_actors\.(?!actors\.)")
 _CONNECTIONS = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -61,15 +58,10 @@ class PageServer:
 
     def application(self) -> web.Application:
         """Return the application to serve."""
-        files = {
-            f"/{path.relative_to(PAGE).as_posix()}": path
-            for path in PAGE.rglob("*")
-            if path.suffix in _TYPES  # desktops and editors leave files of their own
-        }
-        files["/"] = files.pop("/index.html")
+        files = page_files()
         application = web.Application(middlewares=[_guarded(files)], client_max_size=_BODY_MAX)
-        for at, path in files.items():
-            application.router.add_get(at, _file(path.read_bytes(), _TYPES[path.suffix]))
+        for at, (data, kind) in files.items():
+            application.router.add_get(at, _file(data, kind))
         application.router.add_get("/news", self._news)
         application.router.add_get("/actor", self._actor)
         application.router.add_get("/control", self._check_control)
@@ -152,8 +144,10 @@ class PageServer:
         path = request.query.get("path", "")
         answer = await self._ask(request, Inspect(path))
         row = answer.get("row", {})
-        # To read a paused mailbox makes the pause go on.
-        if self._allows(request) if row.get("state") == "paused" else row.get("mailbox_depth"):
+        is_paused = row.get("state") == "paused"  # then a read makes the pause go on
+        has_inputs = _WITH_INPUTS.match(answer.get("class_name", ""))
+        may_read = self._allows(request) or not (is_paused or has_inputs)
+        if may_read and (is_paused or row.get("mailbox_depth")):
             answer["mailbox_page"] = await self._ask(request, ReadMailbox(path, _UNREAD_MAX))
         return web.json_response(answer)
 

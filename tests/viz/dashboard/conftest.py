@@ -9,7 +9,7 @@ import pytest
 from holon_actors import ActorSystem
 from holon_actors.viz import Dashboard
 
-TOKEN = "let me in"
+TOKEN = "let me in for 5 €"
 
 
 @pytest.fixture

@@ -114,3 +114,25 @@ async def running(store, broken):
         while not (await engine.describe("order-1")).invalid_events:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         yield engine
+
+
+@asynccontextmanager
+async def changed_job(store):
+    """Yield a job that is paused, as a step of its flow has been replaced."""
+
+    def deployed(name):
+        @flow(durable=True)
+        async def migrate() -> str:
+            found = await flows.step(flow(lambda _: name, name=name), 0)
+            await flows.wait_for_event("go")
+            return found
+
+        return DurableEngine(store, [migrate])
+
+    async with deployed("old") as engine:
+        await engine.submit("migrate", id="migrate-1")
+        while (await engine.describe("migrate-1")).info.status in ("queued", "running"):  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+    async with deployed("new") as engine:
+        await engine.send_event("migrate-1", "go")
+        yield engine.job("migrate-1")

@@ -159,9 +159,12 @@ async def test_the_calls_of_several_processes_are_added(engine: Engine) -> None:
         assert (await page.get("facts"))["unreachable"] == {"c": "gone"}
         await run(engine, halve, 1, 2)
         await run(other, halve, 3, 4, 6)
+        page.reader._found_at.clear()  # graphs are read less often
         found = await page.get("flow", name="halve")
     assert (found["figures"]["calls"], found["figures"]["failed"]) == (5, 2)
     assert {call["process"] for call in found["causes"][0]["calls"]} == {"a", "b"}
+    timing = found["graph"]["nodes"][0]["timing"]
+    assert (timing["runs"], timing["failed"]) == (5, 2)
 
 
 async def test_an_older_version_is_asked_only_what_it_knows(engine: Engine) -> None:

@@ -16,10 +16,10 @@ import aiohttp
 import pytest
 from holon_transports import EndpointInUse
 
-from holon_actors import ActorSystem, ConfigError, MissingExtra
+from holon_actors import Actor, ActorSystem, ConfigError, MissingExtra
 from holon_actors.actors.admin import GetActorChanges, PauseActor
 from holon_actors.viz import Dashboard
-from holon_actors.viz.dashboard.server import PAGE
+from holon_actors.viz.dashboard.page_files import PAGE
 from holon_actors.viz.dashboard.source import OwnSystem
 from tests.actors.kit import Echo, Scripted
 from tests.support.account import Account, Balance
@@ -46,9 +46,10 @@ async def test_every_file_of_the_page_is_served_under_a_strict_policy(
     files = [path.relative_to(PAGE).as_posix() for path in PAGE.rglob("*.*")]
     assert len(files) > 10
     for name in files:
-        async with client.get("/" if name == "index.html" else f"/{name}") as answer:
+        url = {"index.html": "/"}.get(name, "/page.css" if name.endswith(".css") else f"/{name}")
+        async with client.get(url) as answer:
             assert answer.status == 200
-            assert await answer.text() == (PAGE / name).read_text()
+            assert (PAGE / name).read_text() in await answer.text()
             assert "default-src 'none'" in answer.headers["Content-Security-Policy"]
 
 
@@ -98,6 +99,24 @@ async def test_unread_messages_are_shown_and_a_pause_goes_on_only_with_the_token
     assert "mailbox_page" not in await look({})
     detail = await look({"Authorization": f"Bearer {TOKEN}"})
     assert detail["mailbox_page"]["messages"][0]["text"] == "'x'"
+
+
+@pytest.mark.parametrize(("module", "is_open"), [("shop", True), ("holon_actors.durable", False)])
+async def test_unread_messages_of_holons_actors_need_the_token_as_they_have_inputs(
+    shop: ActorSystem, client: aiohttp.ClientSession, module: str, is_open: bool
+) -> None:
+    class Busy(Actor):
+        __module__ = module
+
+        async def receive(self, message: Any, sender: Any) -> None:
+            await asyncio.Event().wait()
+
+    busy = shop.spawn(Busy, name="busy")
+    busy.tell("first")
+    busy.tell("4111")
+    for headers in ({}, {"Authorization": f"Bearer {TOKEN}"}):
+        async with client.get("/actor?path=/user/busy", headers=headers) as answer:
+            assert ("'4111'" in await answer.text()) == (is_open or bool(headers))
 
 
 async def test_the_pause_of_an_actor_without_messages_goes_on_too(

@@ -10,7 +10,7 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.viz import Dashboard
 from tests.viz.dashboard.browser import AXE, missing, opened, violations
 from tests.viz.dashboard.conftest import TOKEN
-from tests.viz.dashboard.orders import HOSTILE, SECRET, Cart, Switched, running
+from tests.viz.dashboard.orders import HOSTILE, SECRET, Cart, Switched, changed_job, running
 
 REQUIRED = os.environ.get("HOLON_REQUIRE_SERVICES") == "1"
 
@@ -93,6 +93,13 @@ async def test_an_operator_finds_paused_and_failed_jobs_and_continues_them(tmp_p
         await press(page, "Cancel job")
         await confirm(page, "Cancel job")
         await has_status(page, "cancelled")
+
+        async with changed_job(path) as job:
+            await page.locator("#attention").get_by_text("(flow-changed)").click()
+            await press(page, "Force resume")
+            await confirm(page, "Force resume")
+            await has_status(page, "done")
+            assert await job == "new"
 
 
 async def test_an_operator_replays_a_dead_letter_after_an_outage(tmp_path, monkeypatch):

@@ -7,11 +7,11 @@ let frozen = false;
 // Both throw an Error with the text of the server.
 export function get(name, query = {}) {
   const given = Object.entries(query).filter(([, value]) => value !== null && value !== undefined);
-  return request(`/api/${name}?${new URLSearchParams(given)}`, {});
+  return request(`api/${name}?${new URLSearchParams(given)}`, {});
 }
 
 export function post(name, body) {
-  return request(`/api/${name}`, { method: "POST", body: JSON.stringify(body) });
+  return request(`api/${name}`, { method: "POST", body: JSON.stringify(body) });
 }
 
 async function request(url, options) {
@@ -24,7 +24,7 @@ async function request(url, options) {
 }
 
 // Calls `update` now, and `seconds` after each call has ended, unless the page is hidden or frozen.
-// Returns a function that stops it.
+// `seconds` may be a function. Returns a function that stops it.
 export function poll(update, seconds, onError = console.error) {
   let timer = 0;
   let stopped = false;
@@ -34,7 +34,8 @@ export function poll(update, seconds, onError = console.error) {
     } catch (error) {
       if (!stopped) onError(error);
     }
-    if (!stopped) timer = setTimeout(run, seconds * 1e3, false);
+    const pause = typeof seconds === "function" ? seconds() : seconds;
+    if (!stopped) timer = setTimeout(run, pause * 1e3, false);
   }
   run(true);
   return () => {

@@ -20,15 +20,16 @@ class Control extends EventTarget {
       event.preventDefault();
       this.unlock(find("token").value);
     });
-    this.checked = this.check();
+    this.checked = this.check().catch(() => {}); // the page says that the connection is lost
   }
 
   headers() {
-    return { Authorization: `Bearer ${this.token}`, "Content-Type": "application/json" };
+    const bytes = String.fromCharCode(...new TextEncoder().encode(this.token)); // as headers need
+    return { Authorization: `Bearer ${bytes}`, "Content-Type": "application/json" };
   }
 
   async check() {
-    const answer = await fetch("/control", { headers: this.headers() });
+    const answer = await fetch("control", { headers: this.headers() });
     const { possible, allowed } = await answer.json();
     const changed = allowed !== this.allowed;
     this.allowed = allowed;
@@ -68,7 +69,7 @@ class Control extends EventTarget {
   // Gives an order, and returns the answer of the system.
   async ask(order) {
     const body = JSON.stringify(order);
-    const answer = await fetch(`/control?${PROCESS}`, { method: "POST", headers: this.headers(), body });
+    const answer = await fetch(`control?${PROCESS}`, { method: "POST", headers: this.headers(), body });
     return answer.json();
   }
 

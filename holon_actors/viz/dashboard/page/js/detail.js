@@ -36,7 +36,7 @@ export class Detail {
     if (path === null || document.hidden) return;
     try {
       const headers = this.control.headers();
-      const answer = await fetch(`/actor?${PROCESS}&path=${encodeURIComponent(path)}`, { headers });
+      const answer = await fetch(`actor?${PROCESS}&path=${encodeURIComponent(path)}`, { headers });
       const found = await answer.json();
       if (path !== this.path) return; // another one was selected meanwhile
       this.found = found;

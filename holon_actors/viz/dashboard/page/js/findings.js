@@ -6,6 +6,7 @@ export const STUCK_S = 5; // at one message
 export const WAITING_S = 5; // the oldest unread message
 const SHOWN_MAX = 3; // of each kind; the others are one line
 const RECENT_S = 300;
+const EXECUTOR = /\/enginesupervisor~[^/]*\/executor-\d+$/; // runs the async flows of an engine
 
 // Each finding has `level` ("bad" or "warn"), `title`, `text` and perhaps the `path` of an actor.
 export function findings({ actors, parts, trouble, events, now, others = [] }) {
@@ -27,7 +28,8 @@ function ofSystem(trouble) {
   if (!trouble) return [];
   if (trouble.kind === "lost")
     return [{ level: "bad", title: "The system is not responding", text: trouble.text }];
-  const who = trouble.path ? `${trouble.path} is handling ${trouble.message}` : "not caused by an actor";
+  let who = trouble.path ? `${trouble.path} is handling ${trouble.message}` : "not caused by an actor";
+  if (EXECUTOR.test(trouble.path)) who = "by an async flow";
   return [
     {
       level: "bad",
@@ -106,12 +108,19 @@ function ofEvents(events, now) {
     text: event.text,
     path,
   }));
-  const blocking = latestByPath(recent, "BlockingHandler").map(([path, event]) => ({
+  const blockers = latestByPath(recent, "BlockingHandler");
+  const ofFlow = blockers.find(([path]) => EXECUTOR.test(path));
+  const blocking = blockers.filter(([path]) => !EXECUTOR.test(path)).map(([path, event]) => ({
     level: "warn",
     title: `${path} blocked the event loop recently`,
     text: event.text,
     path,
   }));
+  if (ofFlow) {
+    const text = `It ${ofFlow[1].text.replace(/ handling .*/, "")}. Look at the slowest calls.`;
+    const title = "A flow blocked the event loop recently";
+    blocking.unshift({ level: "warn", title, text, href: "#/flows" });
+  }
   return [
     ...first(failures, "failed recently"),
     ...first(blocking, "blocked the event loop recently"),

@@ -1,6 +1,7 @@
 // Lists that grow at their end: events, and the log.
 
 import { h } from "./dom.js";
+import { uncolored } from "./words.js";
 
 const KEPT = 500;
 
@@ -45,7 +46,7 @@ function nothing() {
 
 // A line whose text may have more lines: the last one is shown, and the others on demand.
 export function line(parts, text) {
-  const [first, ...more] = text.trimEnd().split("\n");
+  const [first, ...more] = uncolored(text).trimEnd().split("\n");
   const head = more.length ? first.replace(/:? ?Traceback \(.*$/, "") : first;
   const rest = more.length
     ? h("details", {}, h("summary", {}, more[more.length - 1]), h("pre", {}, more.join("\n")))

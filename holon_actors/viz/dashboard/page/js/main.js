@@ -10,7 +10,7 @@ import { findings } from "./findings.js";
 import { Lines, line } from "./lines.js";
 import { follow } from "./news.js";
 import { showProcesses } from "./process.js";
-import { Router, go } from "./router.js";
+import { Router, decoded, go } from "./router.js";
 import { Sections } from "./sections.js";
 import { themeButton } from "./theme.js";
 import { Tiles } from "./tiles.js";
@@ -146,13 +146,14 @@ function attend() {
   const found = findings({ actors, parts, trouble, events: events.entries, now, others });
   const level = showFindings(find("attention"), find("findings"), found, open);
   const system = parts.system;
-  if (!facts.system) find("facts").textContent = facts.store ? "store" : "no process";
+  if (!facts.system) find("facts").textContent = facts.store ? (facts.durable?.store ?? "store") : "no process";
+  const problems = level === "good" ? "" : `(${found.length}) `;
+  document.title = `${problems}${system ? `${system.name} · ` : ""}Holon`;
   if (!system) return;
   find("name").textContent = system.name;
-  const where = system.endpoint ?? "no endpoint";
-  find("facts").textContent =
-    `${where} · pid ${system.pid} · up ${duration(now - upSince)} · holon ${system.version}`;
-  document.title = `${level === "good" ? "" : `(${found.length}) `}${system.name} · Holon`;
+  const where = decoded(system.endpoint ?? "no endpoint");
+  const about = `pid ${system.pid} · up ${duration(now - upSince)} · holon ${system.version}`;
+  find("facts").textContent = find("facts").title = `${about} · ${where}`;
 }
 
 function showState(state) {
@@ -182,7 +183,7 @@ document.addEventListener("keydown", (event) => {
 });
 
 themeButton(find("theme"));
-poll(readFacts, 2);
+poll(readFacts, () => (facts.processes && !router.isComplete ? 0.2 : 2));
 control.addEventListener("change", () => {
   if (detail.found) detail.paint();
   router.render();

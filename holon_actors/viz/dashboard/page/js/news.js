@@ -15,7 +15,7 @@ export function follow(onNews, onState) {
 
   function open() {
     due = performance.now() + PATIENCE_S * 1e3;
-    source = new EventSource(`/news?${cursor}&${PROCESS}`);
+    source = new EventSource(`news?${cursor}&${PROCESS}`);
     source.onmessage = (event) => {
       const news = JSON.parse(event.data);
       cursor = event.lastEventId;
@@ -29,9 +29,10 @@ export function follow(onNews, onState) {
     };
   }
 
-  // A page that nobody sees costs the system nothing. What it has missed comes afterwards.
+  // A page that nobody sees costs the system nothing, and holds none of the six connections that a
+  // browser allows for all tabs. What it has missed comes afterwards.
   function reopen() {
-    source.close();
+    source?.close();
     if (frozen || document.hidden) onState("frozen");
     else open();
   }
@@ -44,8 +45,8 @@ export function follow(onNews, onState) {
 
   document.addEventListener("visibilitychange", reopen);
   setInterval(() => {
-    if (performance.now() > due && source.readyState === EventSource.OPEN) onState("silent");
+    if (performance.now() > due && source?.readyState === EventSource.OPEN) onState("silent");
   }, 1_000);
-  open();
+  reopen();
   return { freeze };
 }

@@ -12,5 +12,5 @@ export function showProcesses(names) {
   if ([...select.options].map((option) => option.value).join() === all.join()) return;
   select.replaceChildren(...all.map((name) => new Option(name, name, false, name === CHOSEN)));
   select.onchange = () =>
-    location.assign(`/?${new URLSearchParams({ process: select.value })}#/actors`);
+    location.assign(`?${new URLSearchParams({ process: select.value })}#/actors`);
 }

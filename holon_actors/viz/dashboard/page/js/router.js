@@ -34,7 +34,7 @@ function match(route, fragment) {
   return params;
 }
 
-function decoded(text) {
+export function decoded(text) {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -65,7 +65,9 @@ export class Router {
     const { complete, calls, system, hasActors } = this.facts;
     const isKnown = complete && calls?.complete && (!system || hasActors !== undefined);
     this.settled ||= isKnown && this.home !== null;
-    if (!this.rendered || this.resolve().view !== this.view) this.render();
+    this.isComplete ||= complete && calls?.complete;
+    const { view } = this.resolve();
+    if (view !== this.view || (!view && !this.rendered)) this.render();
     this.link();
   }
 
@@ -89,9 +91,10 @@ export class Router {
     // A new element, so that a late response to the previous view cannot be seen.
     const element = h("div", { class: "stack" });
     find("view").replaceChildren(element);
-    Object.assign(this, { view, rendered: true, cleanup: null });
+    Object.assign(this, { view, rendered: Boolean(view || this.isComplete), cleanup: null });
+    const note = this.isComplete ? "There is nothing to show at this address." : "Waiting for data.";
     if (view) this.cleanup = view.render(element, params, this.facts);
-    else fill(element, h("p", { class: "panel" }, "There is nothing to show at this address."));
+    else fill(element, h("p", { class: "panel" }, note));
     this.link();
   }
 

@@ -41,6 +41,11 @@ export function plural(number, one, many = `${one}s`) {
   return `${count(number)} ${number === 1 ? one : many}`;
 }
 
+// A line of a log, without the escape sequences that color it in a terminal.
+export function uncolored(text) {
+  return text.replace(/\x1b\[[\d;]*[A-Za-z]/g, "");
+}
+
 // The file of a stack, without the folder that Python and its packages are in.
 export function place(file) {
   return file.replace(/^.*\/(site-packages|lib\/python3\.\d+)\//, "");

@@ -5,7 +5,7 @@ import { fill, h } from "../dom.js";
 import { href } from "../router.js";
 import { table } from "../tables.js";
 import { badge, block, dateTime, link, panel, properties, showError } from "../widgets.js";
-import { clock, count, duration, plural } from "../words.js";
+import { clock, count, duration, plural, uncolored } from "../words.js";
 
 const LINES_MAX = 1_000;
 const LEVELS = { WARNING: "warn", ERROR: "bad", CRITICAL: "bad" };
@@ -117,6 +117,6 @@ function lineOf({ at, level, worker, text }) {
     h("time", {}, clock(at)),
     worker ? h("span", { class: "quiet" }, worker) : null,
     LEVELS[level] ? badge(level.toLowerCase(), LEVELS[level]) : null,
-    h("span", {}, text),
+    h("span", {}, uncolored(text)),
   );
 }

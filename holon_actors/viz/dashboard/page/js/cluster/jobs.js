@@ -72,7 +72,7 @@ function watch(list, query) {
     const found = await get("cluster/jobs", query);
     if (current) showList(list, found, query);
   }
-  const stop = poll(update, 1.5, (error) => showError(list, error));
+  const stop = poll(update, query.q ? 5 : 1.5, (error) => current && showError(list, error));
   return () => {
     current = false;
     stop();

@@ -1,5 +1,6 @@
 // The views of a store.
 
+import { alerts } from "./advice.js";
 import * as engines from "./engines.js";
 import * as entities from "./entities.js";
 import * as jobs from "./jobs.js";
@@ -8,7 +9,6 @@ import * as schedules from "./schedules.js";
 
 const isAvailable = (facts) => facts.store;
 
-export const STORE_VIEWS = [jobs, schedules, entities, letters, engines].map((view) => ({
-  ...view,
-  isAvailable,
-}));
+const views = [{ ...jobs, alerts }, schedules, entities, letters, engines];
+
+export const STORE_VIEWS = views.map((view) => ({ ...view, isAvailable }));

@@ -19,7 +19,6 @@ import {
   searchField,
 } from "./parts.js";
 
-export { alerts } from "./advice.js";
 export const title = "Durable jobs";
 export const routes = ["/store/jobs", "/store/jobs/:id"];
 

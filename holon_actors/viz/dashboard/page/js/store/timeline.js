@@ -37,6 +37,8 @@ export class Timeline {
       rows.length
         ? h("ol", { class: "timeline" }, rows)
         : quiet(total ? "No step matches." : "No step has started."),
+      entries.some((entry) => entry.kind === "loop") &&
+        quiet("The steps of a loop's finished iterations are not stored."),
     ];
   }
 
