@@ -135,8 +135,10 @@ class JobClient:
     async def _ending_of(self, job_id: str) -> Ending:
         jobs = self._jobs
         is_here = jobs.host is not None and job_id in jobs.host.runs
+        step = None if jobs.host is None else jobs.host.running_step()
         try:
-            return await without_slot(jobs.outcomes.wait(job_id, is_here=is_here))
+            ending = without_slot(jobs.outcomes.wait(job_id, is_here=is_here))
+            return await (ending if step is None else step.without_slot(ending))
         finally:
             if jobs.host is None:  # nobody shuts a client down
                 jobs.outcomes.close_if_idle()

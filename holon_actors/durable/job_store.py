@@ -207,8 +207,8 @@ class JobStore:
         self, most: int, statuses: Sequence[str], flow: str | None, before: JobInfo | None
     ) -> list[Head]:
         """Return the newest jobs. The time does not depend on how many are stored."""
-        prefixes = await self.lists(statuses) if flow is None else []
-        prefixes += [keys.listed(each, flow) for each in statuses] if flow is not None else []
+        names = await self._flows(statuses) if flow is None else [keys.text(flow)]
+        prefixes = [keys.listed(status) + name for name in names for status in statuses]
         last = before and keys.time(before.accepted_at) + keys.text(before.id)
         ranges = [Range(p, p + last if last else keys.after(p), most, True) for p in prefixes]
         snapshot = await self.link.read(ranges)
@@ -223,18 +223,26 @@ class JobStore:
 
     async def lists(self, statuses: Sequence[str] = STATUSES) -> list[bytes]:
         """Return the prefix of each status and flow that has jobs."""
-        found: list[bytes] = []
-        ranges = {keys.listed(each): keys.under(keys.listed(each), 1) for each in statuses}
-        while ranges:
-            snapshot = await self.link.read(list(ranges.values()))
-            firsts = zip(ranges, snapshot.rows, strict=True)
-            begun = {each: keys.with_next_text(rows[0].key, each) for each, rows in firsts if rows}
-            found += begun.values()
-            ranges = {
-                each: Range(keys.after(prefix), keys.after(each), 1)
-                for each, prefix in begun.items()
+        return [prefix for each in (await self._flows(statuses)).values() for prefix in each]
+
+    async def _flows(self, statuses: Sequence[str]) -> dict[bytes, list[bytes]]:
+        """Return the flows that have jobs, as parts of keys, each with the prefixes of its lists.
+        Each read has all statuses, or it would miss a job whose status changes meanwhile.
+        """
+        found: dict[bytes, list[bytes]] = {}
+        lists, start = [keys.listed(each) for each in statuses], b""
+        while True:
+            snapshot = await self.link.read([Range(p + start, keys.after(p), 1) for p in lists])
+            firsts = {
+                prefix: keys.with_next_text(rows[0].key, prefix)[len(prefix) :]
+                for prefix, rows in zip(lists, snapshot.rows, strict=True)
+                if rows
             }
-        return found
+            if not firsts:
+                return found
+            name = min(firsts.values())
+            found[name] = [prefix + name for prefix, first in firsts.items() if first == name]
+            start = keys.after(name)
 
 
 def _signal_for(head: Head, stamp: int) -> tuple[bytes, bytes]:

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from holon_actors import flow, flows
-from holon_actors.durable import JobCancelled, JobNotFound
+from holon_actors import flow, flows, needs
+from holon_actors.durable import DurableEngine, JobCancelled, JobNotFound
 from holon_actors.flows import FlowTimeout
 from tests.durable.kit import durable, simulated
 
@@ -59,6 +59,20 @@ async def test_waiting_jobs_hold_no_slot(world):
     jobs = [await world.client.submit(job, n) for n in range(10)]
     assert [await each for each in jobs] == list(range(10))
     assert world.sim.time() < 25
+
+
+@simulated
+async def test_a_step_that_waits_for_jobs_leaves_its_slot_to_them(world):
+    inner = world.step("inner", seconds=1)
+
+    @flow
+    async def outer(n: int, engine: DurableEngine = needs(DurableEngine)):
+        return sum(await asyncio.gather(engine.execute(inner, n), engine.execute(inner, n)))
+
+    await world.start(outer, inner, max_concurrency=1)
+    jobs = [await world.client.submit(outer, n) for n in range(3)]
+    assert [await each for each in jobs] == [0, 2, 4]
+    assert world.sim.time() >= 6
 
 
 @simulated

@@ -18,6 +18,7 @@ from holon_actors.durable.host.limits import Limits, Slots
 from holon_actors.durable.host.polling import Poller
 from holon_actors.durable.host.registry import Registry
 from holon_actors.durable.host.report import Report
+from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.unreadable import Unreadable
 from holon_actors.durable.host.upkeep import ChangedJobs, delete_expired
 from holon_actors.durable.link import StoreLink
@@ -26,6 +27,7 @@ from holon_actors.durable.replay.calls import Step
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import Head, Outcome
+from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 
 __all__ = ["Host"]
@@ -162,6 +164,14 @@ class Host:
         if self.has_backlog and self.room > 0 and (freed > 0 or was_blocked > is_blocked):
             self.poll_soon()
 
+    def running_step(self) -> StepRun | None:
+        """Return the step that the calling code belongs to, if it runs here."""
+        info = current_step.get()
+        run = None if info is None else self.runs.get(info.job_id)
+        if info is None or run is None:
+            return None
+        return next((s for c, s in run.operations.steps.items() if c.key.text == info.key), None)
+
     # --- jobs ---
 
     def has_owned(self, key: bytes, job_id: str) -> bool:
@@ -247,6 +257,8 @@ class Host:
         for run in tuple(self.runs.values()):
             run.release()
         if not await self._wait_empty(timeout_s):
+            if busy := sum(bool(run.operations.steps) for run in self.runs.values()):
+                _log.warning("the drain timeout has ended: steps of %d job(s) are stopped", busy)
             for run in tuple(self.runs.values()):
                 run.release_now()
             await self._wait_empty(_LAST_WRITES_S)

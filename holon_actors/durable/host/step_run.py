@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_transports.errors import CodecError
 
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from holon_actors.durable.host.job_run import JobRun
 
 __all__ = ["StepRun"]
+
+T = TypeVar("T")
 
 _SUSPECT_CRASHES = 2
 # Steps that were in flight during several crashes run one at a time, so that the next crash is
@@ -69,6 +71,7 @@ class StepRun:
         self._waiting: asyncio.Future[Any] | None = None  # for the limits, or for the commit
         self._task: asyncio.Task[None] | None = None
         self._execution: Execution[Any] | None = None
+        self._waits = 0  # for jobs
         self._is_interrupted = False
         self._is_stopped = False
         assert call.context is not None
@@ -110,6 +113,28 @@ class StepRun:
                 execution.stop()  # so it is done only when the flow has cleaned up
             elif execution.isolation != "thread" or not execution.started:
                 execution.cancel()
+
+    async def without_slot(self, wait: Awaitable[T]) -> T:
+        """Let the step wait for a job, which may need its slot."""
+        self._waits += 1
+        self._free_slot()
+        self._run.wake()
+        try:
+            return await wait
+        finally:
+            self._waits -= 1
+            if not self._waits and not self._is_stopped:
+                await self._take_slot_again()
+
+    async def _take_slot_again(self) -> None:
+        run = self._run
+        release = await run.host.slots.acquire(run.head.priority)
+        if self._waits or self._release or run.operations.steps.get(self.call) is not self:
+            release()
+        else:
+            self._release = release
+            self._note_needs_slot()
+            run.wake()
 
     # --- without limits ---
 

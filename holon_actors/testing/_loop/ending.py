@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import warnings
+from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._tasks import BeginsFirst
@@ -112,7 +113,7 @@ def _close(work: Any) -> None:
     if isinstance(work, BeginsFirst):
         work = work.work
     _close_arguments(work)
-    if inspect.iscoroutine(work) or inspect.isgenerator(work):
+    if isinstance(work, Coroutine) or inspect.isgenerator(work):
         work.close()
 
 
