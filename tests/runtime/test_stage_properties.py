@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 from dataclasses import dataclass
 from functools import partial
 
 import pytest
 
 from holon_actors import Engine, ExecutionTimeout, failure_path, flow, flows, needs
+from holon_actors.durable import DurableEngine
 from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_stages import journaled, pids_in
 from tests.support.soak import runs
@@ -131,6 +133,21 @@ async def test_the_result_the_error_and_its_path_are_those_of_a_direct_call(
             failures += isinstance(expected, tuple)
         await until(lambda: is_idle(engine))
     assert 0.1 < failures / count < 0.9
+
+
+@pytest.mark.parametrize(("isolations", "count"), CASES)
+async def test_a_durable_job_has_the_outcome_of_a_direct_call_too(isolations, count, tmp_path):
+    journal = tmp_path / "journal"
+    made = compositions(3, isolations, journal)
+    jobs = [flow(made.new(), name=f"job{case}") for case in range(count // 5)]
+    async with DurableEngine(":memory:", jobs) as engine:
+        for job in jobs:
+            expected = await outcome_of(partial(job.apply, 7))
+            found = await outcome_of(partial(engine.execute, job, 7))
+            # In a job, the item of a map that fails first counts, whatever its position.
+            outcomes = {re.sub(r"map\[\d\]", "map", repr(each)) for each in (found, expected)}
+            assert len(outcomes) == 1, [node.id for node in job.graph().nodes]
+    assert pids_in(journal, "open") == pids_in(journal, "close")
 
 
 @pytest.mark.parametrize(("isolations", "count"), CASES)
