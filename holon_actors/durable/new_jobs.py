@@ -80,6 +80,7 @@ def new_job(
         value = values.dump_input(data, validated=False)
         digests = [value_digest(values.load_plain(value))]
         return _of_this_call(Head(job_id, nonce, target, None, True, digests, 0.0), value)
+    require("submit(flow)", target, callable(target), "a flow or the name of one")
     flow = target if isinstance(target, Flow) else Catalog().add(name, target).flow
     if name is None:
         name = flow.meta.name

@@ -109,7 +109,11 @@ class Host:
         self, work: Coroutine[Any, Any, None], context: Context | None = None
     ) -> asyncio.Task[None]:
         """Start a task that ends with the engine at the latest."""
-        task = self.link.loop.create_task(work, context=context or self.context.copy())
+        loop, context = self.link.loop, context or self.context.copy()
+        if loop.get_task_factory() is None:
+            task = loop.create_task(work, context=context)
+        else:  # an eager task could end before its caller has noted it
+            task = asyncio.Task(work, loop=loop, context=context)
         self._tasks[task] = None
         task.add_done_callback(self._task_ended, context=self.context)
         return task
