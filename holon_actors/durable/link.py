@@ -88,6 +88,7 @@ class StoreLink:
         self.local_time = precise_clock(loop)
         self.failure: str | None = None  # of the last commit, or else of the last read
         self.had_outage = False
+        self.failed_commits = 0  # each of them may still be applied
         self.on_commit: Callable[[float], None] = lambda seconds: None
         self._failures: dict[str, str] = {}  # by operation
         self._context = context or copy_context()
@@ -266,6 +267,7 @@ class StoreLink:
                 queued.applied.set_result(applied)
 
     def _requeue(self, batch: list[_Queued], error: Exception) -> None:
+        self.failed_commits += 1
         for queued in batch:
             queued.is_repeated = True
             is_final = isinstance(error, ConfigError) and not queued.is_patient
@@ -292,16 +294,19 @@ class StoreLink:
     # --- failures ---
 
     @asynccontextmanager
-    async def time_limit(self, job_id: str | None = None) -> AsyncIterator[None]:
-        """Raise `StoreUnavailable` if the block takes 30 s."""
-        limit = asyncio.timeout(UNAVAILABLE_S)
+    async def time_limit(
+        self, job_id: str | None = None, seconds: float | None = None
+    ) -> AsyncIterator[None]:
+        """Raise `StoreUnavailable` if the block takes `seconds`, by default 30."""
+        seconds = UNAVAILABLE_S if seconds is None else seconds
+        limit = asyncio.timeout(seconds)
         try:
             async with limit:
                 yield
         except TimeoutError:
             if not limit.expired():
                 raise
-            reason = self.failure or f"no response within {UNAVAILABLE_S:g} s"
+            reason = self.failure or f"no response within {seconds:g} s"
             raise StoreUnavailable(self.store.name, reason, job_id) from None
 
     async def _back_off(self, operation: str, error: Exception, failed: int) -> None:

@@ -12,6 +12,7 @@ from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.entities import sends
 from holon_actors.durable.entities.activation import Activation
 from holon_actors.durable.entities.messages import MOVED
+from holon_actors.storage.store import StoreFailure
 from tests.durable.bank import Account, Balance, Deposit, action, log_of
 from tests.durable.kit import simulated
 
@@ -317,3 +318,25 @@ async def test_a_reminder_is_on_time_on_a_host_that_has_an_outdated_activation(w
     await world.stop(other)
     await asyncio.sleep(17)
     assert [each async for each in account.history()] == [(1, 1)]
+
+
+@simulated
+async def test_a_late_copy_of_a_claim_does_not_let_an_old_owner_commit(world):
+    class Brief(Account, idle_timeout=1):
+        pass
+
+    store, late = world.sim.store(), []
+    commit = store.commit
+
+    async def delaying(writes):
+        """Fail the first claim and the first turn, and keep them for later."""
+        for write in (each for each in writes if each.key.startswith(b"HBrief")):
+            if not late or (len(late) == 1 and any(key[:1] == b"I" for key in write.deletes)):
+                late.append(write)
+                raise StoreFailure("no response")
+        return await commit(writes)
+
+    store.commit = delaying
+    await (await host_of(world, Brief)).ref(Brief, "without state").send("reject")
+    await asyncio.sleep(5)
+    assert [await commit([write]) for write in late] == [[True], [False]]

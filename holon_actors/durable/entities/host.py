@@ -262,11 +262,24 @@ class EntityHost:
         ledger = Ledger(head, stamp, (Reminder.of(row.value) for row in reminders), self.link.stamp)
         ledger.own(self.id)
         activation = Activation(self, kind, ledger, loaded)
-        if not await self.link.write(ledger.write(), patient=True):
+        if not await self._claim(ledger):
             return MOVED
         is_due = head.wake_at is not None and head.wake_at <= snapshot.now
         self._add(activation, has_work=bool(inbox) or is_due)
         return Reply("ok", activation=activation.number)
+
+    async def _claim(self, ledger: Ledger) -> bool:
+        """Write the head, with a stamp that it can never have again.
+
+        The head of an entity without state is deleted on release. A late copy of the write that has
+        created it would then restore its stamp, and a write of this activation would pass.
+        """
+        link, is_new = self.link, ledger.stamp == ABSENT
+        while True:
+            failed_commits = link.failed_commits
+            is_owner = await link.write(ledger.write(), patient=True)
+            if not (is_owner and is_new) or link.failed_commits == failed_commits:
+                return is_owner
 
     def _load(self, kind: EntityType, head: EntityHead, stamp: int, data: bytes) -> Loaded:
         name = Name(head.type, head.key)
