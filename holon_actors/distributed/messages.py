@@ -134,6 +134,7 @@ class RunBatch:
     depth: int = 0
     hash_key: str | None = None
     priority: int = 0
+    job: str | None = None  # its id
 
 
 @plain_message(name="holon.work.RecallBatch")

@@ -110,4 +110,5 @@ class RunningJob:
             depth=opened.depth,
             hash_key=opened.hash_key,
             priority=opened.priority,
+            job=opened.id,
         )

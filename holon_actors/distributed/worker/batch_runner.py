@@ -23,6 +23,7 @@ from holon_actors.distributed.slices import join_neighbours, sliced
 from holon_actors.distributed.worker.task_log import TaskLog
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import parameters_of
+from holon_actors.flows.running import Origin
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime import CpuTimeExceeded, Execution, MemoryLimitExceeded, WorkerCrashed
 from holon_actors.serving import Answer, Batch, Call, Code, FlowNotServed, FlowServer, Part
@@ -130,6 +131,7 @@ class BatchRunner:
             trace=TraceContext.parse(message.trace, message.trace_state, message.baggage),
             context=message.context or {},
             caller=message.caller,
+            origin=Origin({}, job_id=message.job),
             served=self._served,
         )
         token = current_nesting.set(self.nesting)
