@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import click
@@ -14,6 +12,7 @@ from holon_actors.cli.attach.connection import Access, client_name, security_of
 from holon_actors.cli.errors import EntityTypeNotFound
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output import entity_views
+from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import data_only_stdout, render, terminal_width
 from holon_actors.cli.store_client import responding
@@ -104,7 +103,8 @@ class StoredEntities:
             attach=False,
         ) as system:
             self._engine._given_system, system._only_asks = system, True
-            with _without_link_warnings():
+            # Each attempt to reach a host would log a warning. The ask's error names the cause.
+            with only_errors("holon_actors.remote", "holon_transports"):
                 ref = self._engine.ref(entity_type, key)
                 reply = await ref.ask(message, timeout_s, message_id)
         if self._as_json:
@@ -118,17 +118,3 @@ class StoredEntities:
             report = await inspection.check_states(self._link, classes)
         self._print(report, lambda: entity_views.check_text(report))
         self.exit_code = ExitCode.FAILED if report.problems else ExitCode.OK
-
-
-@contextmanager
-def _without_link_warnings() -> Iterator[None]:
-    """Each attempt to reach a host would log one. The error of the ask names the cause."""
-    loggers = [logging.getLogger(name) for name in ("holon_actors.remote", "holon_transports")]
-    levels = [logger.level for logger in loggers]
-    for logger in loggers:
-        logger.setLevel(logging.ERROR)
-    try:
-        yield
-    finally:
-        for logger, level in zip(loggers, levels, strict=True):
-            logger.setLevel(level)

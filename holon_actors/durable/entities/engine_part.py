@@ -73,4 +73,5 @@ class Entities:
         if self.host is not None:
             self.host.abort()
         if self.host_router is not None:
-            self.host_router.host = self.host_router = None
+            self.host_router.host = None
+            self.host_router = None

@@ -185,9 +185,18 @@ class Router:
         left_s = None if search.deadline == inf else search.deadline - self.link.loop.time()
         token, number = (self._mark(left_s), 0) if last is None else (last.token, last.attempt + 1)
         search.last = AskEntity(
-            *search.name,
-            *(activation, search.data, token, number, left_s, search.id, search.digest),
-            *(search.job, search.sender, search.after_sends),
+            search.name.type,
+            search.name.key,
+            activation,
+            search.data,
+            token,
+            number,
+            left_s,
+            search.id,
+            search.digest,
+            search.job,
+            search.sender,
+            search.after_sends,
         )
         return search.last
 
