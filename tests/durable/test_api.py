@@ -7,6 +7,7 @@ import pytest
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import CodecError, DurableEngine, JobNotFound, KeyReused
+from holon_actors.durable.rows import keys
 from holon_actors.flows import FlowInputError
 from tests.durable.kit import simulated
 from tests.support.virtual_time import run_virtual
@@ -166,3 +167,14 @@ def test_a_caller_who_waits_for_a_job_that_no_engine_has_is_told_once(caplog):
 
     run_virtual(main())
     assert caplog.text.count("flow 'missing' is not registered") == 1
+
+
+@simulated
+async def test_a_damaged_row_is_one_clear_error_and_hides_no_other_job(world):
+    for job_id in ("damaged", "intact"):
+        await world.client.submit("job", id=job_id)
+    rows, key = world.sim.store().table.rows, keys.head("damaged")
+    rows[key] = rows[key]._replace(value=b"\xc1")
+    with pytest.raises(ConfigError, match="damaged row"):
+        await world.client.describe("damaged")
+    assert [each.id for each in await world.client.jobs()] == ["intact"]

@@ -31,7 +31,8 @@ class UnknownChildren:
 
     async def look(self) -> Idle:
         """Look at the queue of each flow."""
-        host, start, parents = self._host, keys.QUEUE, set()
+        host, start = self._host, keys.QUEUE
+        parents: set[bytes] = set()
         offered = [name for lease in host.leases.peers.leases for name, _ in lease.flows]
         known = {keys.queue(name) for name in (*offered, *host.registry.names(host.leases.peers))}
         while True:
