@@ -32,7 +32,7 @@ METRICS_BY_PART: dict[str, tuple[Metric, ...]] = {
     "Entity metrics": durable.ENTITY_METRICS,
     "Raft metrics": raft.METRICS,
     "Consumer metrics": consumers.METRICS,
-    "Store metrics": store_losses.METRICS,
+    "Redis store metrics": store_losses.METRICS,
 }
 ALL_METRICS = tuple(metric for part in METRICS_BY_PART.values() for metric in part)
 

@@ -33,7 +33,7 @@ from tests.examples.served_search import API
 from tests.support.soak import SOAK
 
 SECONDS = float(os.environ.get("HOLON_SOAK_SECONDS") or (600 if SOAK > 1 else 30 * SOAK))
-USERS = [f"user{number}" for number in range(50)]  # a query loads all vectors of its user
+USERS = [f"user{number}" for number in range(50)]
 FILES = 5  # in each directory
 PATIENCE_S = 120.0
 GROWTH_MAX = 24 * 1024 * 1024

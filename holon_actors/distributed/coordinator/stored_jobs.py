@@ -12,9 +12,9 @@ from collections import deque
 from collections.abc import Iterator, MutableMapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
-from itertools import filterfalse, islice
+from itertools import islice
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeVar
 
 from holon_actors.distributed.messages import AddInput, OpenJob, Results
 from holon_actors.distributed.packed import Packed, size_of
@@ -24,9 +24,10 @@ from holon_actors.distributed.scheduling import Span, Spans
 
 __all__ = ["StoredJob", "StoredJobs", "StoredResults"]
 
+T = TypeVar("T")
 _RECENT = 250  # finished jobs that stay objects, as they may be read soon
 _ENCODED_MAX = 2**14  # bytes of results; there are few jobs with more
-_NEWEST = 1_000  # ids that are copied first, as most searches end within them
+_NEWEST = 1_000  # jobs that are copied first, as most searches end within them
 
 _FOR_TASKS = ("others", "context", "code", "composition")
 _OPENED = [each.name for each in fields(OpenJob) if each.name not in _FOR_TASKS]
@@ -157,10 +158,10 @@ class StoredJobs(MutableMapping[str, StoredJob]):
 
     def summaries(self, status: str = "") -> Iterator[tuple[float, str, str, str]]:
         """Yield when each job was accepted, its id, flow and status; the newest first. Jobs that
-        have another `status` may be left out. Jobs may be added and deleted meanwhile.
+        have another `status` may be left out. Jobs may change after the first 1,000.
         """
-        for job_id in _newest_first(self._jobs if status in ("", "done") else self._undone):
-            job = self._jobs.get(job_id)
+        undone = ((job_id, self._jobs.get(job_id)) for job_id, _ in _newest_first(self._undone))
+        for job_id, job in _newest_first(self._jobs) if status in ("", "done") else undone:
             if isinstance(job, tuple):
                 yield job[3], job_id, job[4], job[5]
             elif job is not None:
@@ -200,10 +201,9 @@ def _is_done(job: StoredJob) -> bool:
     return job.status == "done" and not job.input  # with its input it may run again
 
 
-def _newest_first(ids: dict[str, Any]) -> Iterator[str]:
-    newest = list(islice(reversed(ids), _NEWEST))
-    yield from newest
-    yield from filterfalse(set(newest).__contains__, reversed(list(ids)))
+def _newest_first(jobs: dict[str, T]) -> Iterator[tuple[str, T]]:
+    yield from list(islice(reversed(jobs.items()), _NEWEST))
+    yield from islice(reversed(jobs.copy().items()), _NEWEST, None)
 
 
 def _is_plain(results: StoredResults) -> bool:

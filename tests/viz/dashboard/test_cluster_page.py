@@ -35,7 +35,7 @@ async def test_an_operator_finds_the_failed_item_the_live_log_and_the_outdated_w
     @flow
     async def chatty(number: int) -> int:
         for line in ("first line", f"then {HOSTILE}"):
-            logging.getLogger("shop").warning(line)
+            logging.getLogger("shop").warning(line.replace("line", "\x1b[31mline\x1b[0m"))
             await release.get()
         return number
 
@@ -56,6 +56,7 @@ async def test_an_operator_finds_the_failed_item_the_live_log_and_the_outdated_w
         await page.goto(dashboard.address)
         await page.locator("#findings").get_by_text("(invert) failed").click()
         await sees(page, "return 1 / number", "#view")
+        assert "holon_actors/flows" not in await page.inner_text(".traceback")
         await is_accessible()
 
         await page.get_by_role("link", name="All jobs").click()

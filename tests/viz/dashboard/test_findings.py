@@ -32,6 +32,7 @@ async (cases) => {
   });
 }
 """
+DURATIONS = 'async (times) => times.map((await import("/js/words.js")).duration)'
 
 
 def actor(name: str, **values: Any) -> dict[str, Any]:
@@ -142,4 +143,6 @@ async def test_what_needs_attention(dashboard: Dashboard) -> None:
     async with opened() as page:
         await page.goto(dashboard.address)
         found = await page.evaluate(ASK, [given for given, _ in CASES.values()])
+        times = await page.evaluate(DURATIONS, [0.000_999_9, 0.009_99, 0.099_9, 0.999_9])
+    assert times == ["1.0 ms", "10 ms", "100 ms", "1.0 s"]
     assert dict(zip(CASES, found, strict=True)) == {name: want for name, (_, want) in CASES.items()}

@@ -21,8 +21,8 @@ export function rate(perSecond) {
 }
 
 export function duration(seconds) {
-  if (seconds < 1e-3) return `${Math.round(seconds * 1e6)} µs`;
-  if (seconds < 1) return `${(seconds * 1e3).toPrecision(seconds < 0.1 ? 2 : 3)} ms`;
+  if (seconds < 0.9995e-3) return `${Math.round(seconds * 1e6)} µs`;
+  if (seconds < 0.9995) return `${(seconds * 1e3).toFixed(seconds < 0.00995 ? 1 : 0)} ms`;
   if (seconds < 60) return `${seconds.toFixed(1)} s`;
   if (seconds < 3_600) return `${Math.floor(seconds / 60)}m ${Math.floor(seconds % 60)}s`;
   if (seconds < 86_400)

@@ -4,17 +4,16 @@ import { get } from "../api.js";
 import { control } from "../control.js";
 import { fill, h } from "../dom.js";
 import { href } from "../router.js";
+import { traceback } from "../traceback.js";
 import { badge, block, dateTime, link, panel, properties, showError } from "../widgets.js";
 import { duration, place } from "../words.js";
-
-const OWN_FRAME = /^[ |]*File ".*[/\\]holon_actors[/\\]/;
 
 export function showCall(element, { flow, n, engine }, facts) {
   const body = h("div", { class: "stack" });
   const crumbs = [link("#/flows", "Flows"), " / ", link(href(["flows", flow]), flow)];
   element.append(h("h2", { class: "crumbs" }, crumbs, ` / call ${n}`), body);
   get("call", { flow, n, engine }).then(
-    (call) => fill(body, summary(call, facts), trace(call), traceback(call), input(call)),
+    (call) => fill(body, summary(call, facts), trace(call), traceback(call.traceback), input(call)),
     (error) => showError(body, error),
   );
 }
@@ -83,28 +82,6 @@ function bar(span, depth, end) {
     h("span", { class: "track" }, h("span", { class: "span", style: extent })),
     h("span", { class: "took" }, duration(Math.max(0, span.duration))),
   );
-}
-
-function traceback(call) {
-  if (!call.traceback) return null;
-  const whole = h("input", { type: "checkbox", onchange: () => paint() });
-  const body = h("div", { class: "traceback" });
-  const paint = () =>
-    fill(body, block("Traceback", whole.checked ? call.traceback : withoutOwn(call.traceback)));
-  paint();
-  return panel("Traceback", h("label", { class: "check" }, whole, "Show Holon's frames"), body);
-}
-
-// The lines of a frame are indented more deeply than its first one.
-function withoutOwn(text) {
-  const indent = (line) => line.match(/^[ |]*/)[0].length;
-  let skipped = Infinity;
-  const lines = text.split("\n").filter((line) => {
-    if (indent(line) > skipped) return false;
-    skipped = OWN_FRAME.test(line) ? indent(line) : Infinity;
-    return skipped === Infinity;
-  });
-  return lines.join("\n");
 }
 
 function input(call) {

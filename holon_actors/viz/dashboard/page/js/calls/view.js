@@ -21,9 +21,9 @@ export function isAvailable(facts) {
   return facts.calls?.engines > 0;
 }
 
-// An actor system that merely has an engine begins with its tree.
+// An actor system that merely has an engine begins with its tree, and a coordinator with its jobs.
 export function isFirst(facts) {
-  return facts.calls.served || !facts.hasActors;
+  return !facts.cluster && (facts.calls.served || !facts.hasActors);
 }
 
 export function render(element, params, facts) {

@@ -4,7 +4,8 @@ import { get, poll } from "../api.js";
 import { fill, h } from "../dom.js";
 import { href } from "../router.js";
 import { table } from "../tables.js";
-import { badge, block, dateTime, link, panel, properties, showError } from "../widgets.js";
+import { traceback } from "../traceback.js";
+import { badge, dateTime, link, panel, properties, showError } from "../widgets.js";
 import { clock, count, duration, plural, uncolored } from "../words.js";
 
 const LINES_MAX = 1_000;
@@ -32,7 +33,8 @@ export function renderJob(element, id) {
     log.add(job);
     // A finished job is drawn once, so that its traceback can be selected and scrolled.
     const state = job.info.status === "running" ? "" : `${job.info.status} ${job.info.done}`;
-    if (!state || state !== shown) fill(about, summary(job), failure(job), shares(job.trace));
+    if (!state || state !== shown)
+      fill(about, summary(job), failure(job), traceback(job.traceback), shares(job.trace));
     shown = state;
   }
   return poll(update, 1, (error) => {
@@ -55,7 +57,7 @@ function summary({ info, trace }) {
   return panel(`Job ${info.id}`, link(href(["jobs"]), "All jobs"), properties(pairs));
 }
 
-function failure({ info, traceback, failed_task: item, failed_worker: worker }) {
+function failure({ info, failed_task: item, failed_worker: worker }) {
   if (!info.error) return null;
   const hasItem = Number.isInteger(item);
   const pairs = [
@@ -63,10 +65,7 @@ function failure({ info, traceback, failed_task: item, failed_worker: worker }) 
     ["Worker", worker ? link(href(["workers", worker]), worker) : null],
     ["Error", h("span", { class: "bad" }, info.error)],
   ];
-  const lines = traceback ? block("Traceback", traceback) : null;
-  const made = panel(hasItem ? "Failed item" : "Error", null, properties(pairs), lines);
-  made.classList.add("cluster-failure");
-  return made;
+  return panel(hasItem ? "Failed item" : "Error", null, properties(pairs));
 }
 
 function shares({ workers }) {
