@@ -6,6 +6,7 @@ from bisect import bisect_left
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.host.duties import Duty
+from holon_actors.durable.idling import Idle
 from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.layouts import FINISHED, STATUSES, unpack
 from holon_actors.serving.statistics import BOUNDS_S
@@ -166,12 +167,12 @@ class EngineMetrics:
         if self._dead_letters is not None:
             readings.add(DEAD_LETTERS, self._dead_letters)
 
-    async def _refresh(self) -> float:
+    async def _refresh(self) -> float | Idle:
         began = self._link.local_time()
         if self._read_at is None or began - self._read_at > _UNREAD_S:
             self._read_at, self._counts, self._ages = None, {}, {}
             self._dead_letters = None
-            return _UNREAD_S
+            return Idle(_UNREAD_S)
         self._counts = await self._count()
         self._ages = await self._find_ages()
         if self._entities.host is not None:

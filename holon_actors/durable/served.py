@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -20,6 +20,7 @@ from holon_actors.durable import values
 from holon_actors.durable.current import current_engine
 from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.errors import JobPaused
+from holon_actors.durable.host.preparation import prepare_steps
 from holon_actors.durable.link import POLL_S
 from holon_actors.durable.new_jobs import NewJob, check_id, new_job
 from holon_actors.durable.replay.compiling import compiled
@@ -28,9 +29,8 @@ from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
 from holon_actors.durable.stored_errors import load_error
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
-from holon_actors.flows.combinators.waiting import ChildBody
-from holon_actors.flows.stages import is_durable, summary_of
-from holon_actors.runtime import Engine, EngineClosed, WrongIsolation, preparation
+from holon_actors.flows.stages import is_durable
+from holon_actors.runtime import Engine, EngineClosed
 from holon_actors.runtime.options import level_of
 from holon_actors.serving import errors
 from holon_actors.serving.call import Answer, Call, Code
@@ -117,6 +117,7 @@ class ServedJobs:
                 if durable.state == "new":
                     _share(engine, durable, is_alone=all(is_durable(s.flow) for s in served))
                     self._register(served)
+                    durable._prepares = True
                     await durable.start()
         await self.add(served)
 
@@ -129,13 +130,10 @@ class ServedJobs:
                     await durable._start_host()
         if durable._host is None or durable._host.link.loop is not asyncio.get_running_loop():
             return
-        durable._registry.find_fallbacks()
-        engine = durable._host.engine
-        for flow in (each for each in added if self._names[each] not in durable._registry.lacking):
-            for step, isolation in _steps_of(flow, None):
-                with suppress(WrongIsolation):  # each job gets that error
-                    placement = engine._isolations.placement_of(step, isolation)
-                    await preparation.prepare(engine._engine_state, step.meta.name, placement)
+        registry = durable._registry
+        registry.find_fallbacks()
+        runnable = [each for each in added if self._names[each] not in registry.lacking]
+        await prepare_steps(durable._host.engine, runnable, registry.labels)
 
     def _register(self, flows: Iterable[ServedFlow]) -> list[AnyFlow]:
         registry, added = self.durable._registry, []
@@ -318,17 +316,6 @@ def _share(engine: Engine, durable: DurableEngine, *, is_alone: bool) -> None:
     if fits and durable._isolation in ("auto", engine._isolation):
         durable._given_engine = engine
         durable.max_concurrency = min(durable.max_concurrency, slots)
-
-
-def _steps_of(flow: AnyFlow, inherited: Any) -> Iterator[tuple[AnyFlow, Any]]:
-    """Yield the functions of a composition that need resources, with inherited isolations."""
-    own = flow.settings.isolation
-    if isinstance(flow.body, ChildBody) or not summary_of(flow).resources:
-        return
-    if not flow.body.parts:
-        yield flow, inherited if own == "auto" and inherited != "inline" else None
-    for part in flow.body.parts:
-        yield from _steps_of(part.flow, inherited if own == "auto" else own)
 
 
 def _state_of(head: Head, outcome: Outcome | None, flow: AnyFlow) -> JobState:

@@ -177,3 +177,9 @@ async def test_a_validator_that_breaks_is_a_failure_and_holds_up_no_drain() -> N
         assert server.begin(Call(flow="checked", input=1), answers.append) is None
         assert [answer.code for answer in answers] == [Code.FAILED]
         assert await server.drain(30.0) == 0
+
+
+def test_a_function_may_have_the_name_function():
+    def function(x): ...
+
+    assert [each.name for each in Catalog([function])] == ["function"]

@@ -15,7 +15,7 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.mesh_client import describe
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import terminal_width
 from holon_actors.errors import HolonError
@@ -28,14 +28,7 @@ __all__ = ["command"]
 @click.option(
     "--on", "endpoint", required=True, metavar="ADDRESS", help="Address of any node in the mesh."
 )
-@click.option(
-    "--interval",
-    type=DURATION,
-    default="1s",
-    show_default=True,
-    metavar="DURATION",
-    help="Refresh interval.",
-)
+@interval_option
 @click.option(
     "--count",
     type=click.IntRange(min=1),

@@ -13,7 +13,7 @@ from holon_actors.cli.attach.options import access_options, sort_option, words_a
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, row_cells
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
 from holon_actors.errors import MissingExtra
 from holon_actors.typed_values.to_json import dump_json
@@ -27,14 +27,7 @@ ROWS = 40
 @click.command(name="top")
 @words_argument("[ENDPOINT] [PATH]")
 @sort_option(SORTS, default="depth")
-@click.option(
-    "--interval",
-    type=DURATION,
-    default="1s",
-    show_default=True,
-    metavar="DURATION",
-    help="Refresh interval.",
-)
+@interval_option
 @click.option(
     "--count",
     type=click.IntRange(min=1),

@@ -22,6 +22,7 @@ __all__ = [
     "flow_argument",
     "input_format_option",
     "input_option",
+    "interval_option",
     "json_option",
     "max_input_option",
     "plan_options",
@@ -138,6 +139,18 @@ def timeout_option(function: F) -> F:
         metavar="DURATION",
         help='Exit with 124 after this long (such as "5s" or "250ms"). Loading a flow file is '
         "timed separately.",
+    )(function)
+
+
+def interval_option(function: F) -> F:
+    """Add `--interval`, in seconds, for a view that refreshes."""
+    return click.option(
+        "--interval",
+        type=DURATION,
+        default="1s",
+        show_default=True,
+        metavar="DURATION",
+        help="Refresh interval.",
     )(function)
 
 

@@ -21,6 +21,7 @@ class StoreWorker(Lifecycle):
 
     def __init__(self, file: DurableFile, system: ActorSystem, **settings: Any) -> None:
         self.engine = file.engine(system=system, **settings)
+        self.engine._prepares = True
         self._system = system
         self._link = self.engine._jobs.link
         self._schedules = sorted(each.name for each in file.schedules)

@@ -20,7 +20,7 @@ class Message:
     """A message, and how often the flow has begun on it."""
 
     source: Hashable  # a partition or a stream
-    place: str  # for logs and letters, such as "offset 17"
+    place: str  # such as "offset 17": for logs and letters, and a part of the id of its job
     content: bytes | None
     origin: Any  # as the client library has it
     key: bytes | None = None  # messages with the same key keep their order

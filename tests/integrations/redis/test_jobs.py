@@ -11,6 +11,7 @@ from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine, link
 from holon_actors.durable.job_store import JobStore
 from holon_actors.integrations.redis import RedisStreamConsumer
+from holon_actors.serving.jobs import job_id_of
 from holon_actors.storage.store import StoreFailure
 from tests.support.waiting import until
 
@@ -46,13 +47,14 @@ async def test_an_entry_is_acknowledged_once_its_job_is_stored(redis_url, client
 
 async def test_an_entry_that_is_delivered_again_has_the_same_job(redis_url, client, tmp_path):
     stream = uuid4().hex
-    await client.xadd(stream, {"data": "1"})
+    await client.xadd(stream, {"data": "1"}, id="7-1")
     for _ in range(2):
         async with consumer(redis_url, stream, tmp_path / "jobs.db") as running:
             await until(lambda running=running: running.counts["done"])
         await client.xgroup_setid(stream, "g", "0")
     async with DurableEngine(tmp_path / "jobs.db") as engine:
-        assert len(await engine.jobs()) == 1
+        (job,) = await engine.jobs()
+    assert job.id == job_id_of("g", stream, "entry 7-1", 7)  # also after an upgrade
 
 
 async def test_an_outage_of_the_store_is_no_attempt(redis_url, client, monkeypatch):

@@ -1,0 +1,56 @@
+"""A server or worker opens the resources of steps before it takes a job."""
+
+from __future__ import annotations
+
+import pytest
+
+from holon_actors import ActorSystem, Engine, ResourceError, flow, flows, needs, resource
+from holon_actors.cli.servers.durable_file import DurableFile
+from holon_actors.cli.servers.store_worker import StoreWorker
+from holon_actors.durable import DurableEngine
+from holon_actors.durable.served import ServedJobs
+from holon_actors.serving.catalog import Catalog
+
+
+@resource
+def model():
+    raise FileNotFoundError("weights.onnx")
+
+
+@flow
+def embed(text, *, model=needs(model)):
+    return text
+
+
+@flow(durable=True)
+async def ingest(text):
+    return await flows.step(embed, text)
+
+
+composition = flow(flow(str.strip) | embed.retry(1), name="composition", durable=True)
+
+
+async def start_worker(store, served):
+    await StoreWorker(DurableFile([served], [], []), ActorSystem("worker"), store=store).start()
+
+
+async def start_server(store, served):
+    jobs = ServedJobs(store)
+    async with Engine() as engine:
+        try:
+            await jobs.start(engine, Catalog([served]))
+        finally:
+            await jobs.stop()
+
+
+@pytest.mark.parametrize("start", [start_worker, start_server])
+@pytest.mark.parametrize("served", [ingest, composition], ids=["function", "composition"])
+async def test_a_resource_that_fails_to_open_stops_the_start_and_fails_no_job(
+    served, start, tmp_path
+):
+    store = str(tmp_path / "jobs.db")
+    async with DurableEngine(store) as client:
+        await client.submit(served.meta.name, "text", id="waiting")
+        with pytest.raises(ResourceError, match="resource 'model'"):
+            await start(store, served)
+        assert (await client.describe("waiting")).info.status == "queued"
