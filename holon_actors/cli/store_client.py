@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 import click
 
 from holon_actors.cli.output.logs import only_errors
-from holon_actors.durable import DurableEngine, StoreUnavailable
+from holon_actors.durable import DurableEngine
 from holon_actors.storage.addresses import store_at
 
 __all__ = ["client_at", "responding"]
@@ -35,17 +34,8 @@ async def client_at(
         await engine.shutdown(0.0)
 
 
-@asynccontextmanager
-async def responding(
+def responding(
     engine: DurableEngine, timeout_s: float, job_id: str | None = None
-) -> AsyncIterator[None]:
+) -> AbstractAsyncContextManager[None]:
     """Raise `StoreUnavailable` if the block takes longer than `timeout_s`."""
-    link, limit = engine._jobs.link, asyncio.timeout(timeout_s)
-    try:
-        async with limit:
-            yield
-    except TimeoutError:
-        if not limit.expired():
-            raise
-        reason = link.failure or f"no response within {timeout_s:g} s"
-        raise StoreUnavailable(link.store.name, reason, job_id) from None
+    return engine._jobs.link.time_limit(job_id, timeout_s)

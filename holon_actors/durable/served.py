@@ -21,7 +21,7 @@ from holon_actors.durable.current import current_engine
 from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.preparation import prepare_steps
-from holon_actors.durable.link import POLL_S
+from holon_actors.durable.link import POLL_S, UNAVAILABLE_S
 from holon_actors.durable.new_jobs import NewJob, check_id, new_job
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.rows import keys
@@ -232,18 +232,19 @@ class ServedJobs:
         """
         jobs, job_id = self.durable._jobs, job.head.id
         is_named = call.job_id is not None or call.idempotency_key is not None
-        limit_s = None if call.job_id or call.timeout is None else max(call.timeout, _STORING_MIN_S)
+        timeout_s = inf if call.job_id or call.timeout is None else call.timeout
+        limit_s = max(timeout_s, _STORING_MIN_S) if timeout_s < UNAVAILABLE_S else None
         may_repeat = True
         try:
-            async with asyncio.timeout(limit_s), jobs.link.time_limit(job_id):
+            async with jobs.link.time_limit(job_id, limit_s):
                 while not is_named and jobs.host is not None and jobs.link.failure:  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
                 may_repeat = is_named
                 return await jobs.create(job, 0.0, None)
         except errors.KeyReused:
             return Answer(Code.KEY_REUSED, error=errors.KeyReused(call.idempotency_key or job_id))
-        except (errors.StoreUnavailable, ConfigError, TimeoutError) as error:
-            _log.warning("%s", str(error) or f"job {job_id!r} was not stored within {limit_s:g} s")
+        except (errors.StoreUnavailable, ConfigError) as error:
+            _log.warning("%s", error)
             return _unavailable(None if may_repeat else job_id)
 
     async def _waited(self, state: JobState, wait_s: float) -> JobState:

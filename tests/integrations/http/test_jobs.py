@@ -8,7 +8,7 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors import ConfigError, Engine, flow, flows, needs, resource
-from holon_actors.durable import DurableEngine, link
+from holon_actors.durable import DurableEngine, link, served
 from holon_actors.errors import NotFound
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
 from holon_actors.integrations.http import client as clients
@@ -158,9 +158,9 @@ async def test_an_outage_of_the_store_is_a_503_and_the_reason_for_not_being_read
     engine = DurableEngine(":memory:")
     async with serving([order], store=engine) as send:
         with monkeypatch.context() as patch:
-            patch.setattr(link, "UNAVAILABLE_S", 0.1)
+            patch.setattr(served, "_STORING_MIN_S", 0.1)
             patch.setattr(type(engine._store), "commit", fail)
-            refused = await send("POST /order", json=5)
+            refused = await send("POST /order", json=5, headers={"Request-Timeout": "10ms"})
             assert refused.status == 503
             assert "Retry-After" in refused.headers
             await until(lambda: "the disk is full" in (send.server.why_not_ready or ""))
@@ -180,10 +180,10 @@ async def test_a_call_without_a_key_is_not_retried_if_its_job_may_be_stored(monk
             patch.setattr(link, "UNAVAILABLE_S", 0.05)
             patch.setattr(type(engine._store), "commit", fail)
             with pytest.raises(HttpCallError, match="may have stored") as unsure:
-                await client.call("order", 5)
+                await client.call("order", 5, timeout=60)
             await until(lambda: not server.ready)
             with pytest.raises(HttpCallError, match="retry later") as refused:
-                await client.call("order", 6, again=False)
+                await client.call("order", 6, timeout=60, again=False)
         assert unsure.value.status == refused.value.status == 503
         await until(lambda: server.ready)
         (job,) = await engine.jobs()
