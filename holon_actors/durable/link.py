@@ -176,7 +176,8 @@ class StoreLink:
         queued = _Queued(write, self.loop.create_future(), patient)
         self._queue.append(queued)
         if self._committer is None:
-            self._committer = self.loop.create_task(self._commit(), context=self._context.copy())
+            task = self.loop.create_task(self._commit(), context=self._context.copy())
+            self._committer = None if task.done() else task  # an eager task may have ended
         return queued.applied
 
     async def _commit(self) -> None:
