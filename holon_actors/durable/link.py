@@ -114,6 +114,11 @@ class StoreLink:
         local = self.local_time()
         return self._clock.latest(local) + self._clock.margin(local) + seconds
 
+    def note_time(self, now: float) -> None:
+        """Take in the exact time of the store's clock, which only a simulation knows."""
+        local = self.local_time()
+        self._clock.observe(local, local, now)
+
     def ordered(self, now: float) -> float:
         """Return `now`, or a little more, so that no two calls return the same microsecond."""
         self._last_ordered = max(now, self._last_ordered + 2e-6)

@@ -89,8 +89,8 @@ class Leases:
         return Idle(delay_s, renewal=Renewal(key, self._note_renewal)) if delay_s > 0 else 0.0
 
     def _note_renewal(self, now: float) -> None:
-        self._renewed_at = local = self._link.local_time()
-        self._link._clock.observe(local, local, now)
+        self._renewed_at = self._link.local_time()
+        self._link.note_time(now)
 
     def _lease(self) -> Lease:
         host, registry = self._host, self._host.registry

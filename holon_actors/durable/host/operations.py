@@ -71,7 +71,8 @@ class Operations:
             if is_new:
                 record = self._journal.begin(call, "waiting")
                 record.due = self._due(call)
-                record.length = call.subject.length if call.kind == "sleep" else None
+                if call.kind == "sleep":
+                    self._journal.rows.save_result(record, values.dump(call.subject.length))
             self.waits.add(call)
 
     def _accept_work(self, call: Call) -> None:
@@ -257,7 +258,11 @@ class Operations:
         return True
 
     def _timer_result(self, call: Call) -> bytes:
-        """For a timeout, return the name of a step within it whose outcome is unknown."""
+        """Return the length of a sleep. For a timeout, return the name of a step within it whose
+        outcome is unknown.
+        """
+        if call.kind == "sleep" and call.record is not None:
+            return call.record.inline
         for inner in call.subject[1].calls if call.kind == "timeout" else ():
             record = inner.record
             if record is not None and not inner.future.done() and _has_begun_once(record):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from holon_actors.durable import values
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.rows.layouts import Record
 
@@ -20,11 +21,15 @@ def past_removed_sleeps(call: Call, numbered: Callable[[int], Record | None]) ->
     length, and only finished sleeps lie before it. `numbered` finds the records of its scope.
     """
     record = numbered(call.number)
-    while record is not None and record.length != call.subject.length:
+    while record is not None and _length_of(record) != call.subject.length:
         following = numbered(record.number + 1)
         is_next = following is not None and following.seq - 1 == record.order
         record = following if is_next else None
     return call.number if record is None else record.number
+
+
+def _length_of(record: Record) -> Any:
+    return values.load(record.inline) if record.inline else None
 
 
 class _Replaced(NamedTuple):
@@ -60,9 +65,9 @@ class AddedSleeps:
                 self._taken[place] = taken
             return
         body = call.subject
-        if taken is not None and taken.by.future.done() and taken.record.length == body.length:
+        if taken is not None and taken.by.future.done() and _length_of(taken.record) == body.length:
             body = taken.added
         if record is None:
             call.subject = _Replaced(body.seconds, body.until, call.subject.length)
-        elif record.length != call.subject.length:
+        elif _length_of(record) != call.subject.length:
             self._taken[place] = _Taken(record, call, body)

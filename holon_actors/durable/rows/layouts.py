@@ -1,7 +1,8 @@
 """What the rows of a store hold, in format 1.
 
 A row is a MessagePack list: the format number, then the fields of its class in order. New fields
-go at the end and have a default. The values of users are bytes within it, see `durable.values`.
+go at the end and have a default, as an older engine ignores and drops them. The values of users are
+bytes within it, see `durable.values`.
 """
 
 from __future__ import annotations
@@ -62,8 +63,9 @@ class Layout:
     @classmethod
     def of(cls, data: bytes) -> Self:
         """Return what the value of a row holds."""
+        stored = vars(cls)["__match_args__"]  # the parameters of a dataclass
         try:
-            return cls(*unpack(data))
+            return cls(*unpack(data)[: len(stored)])
         except TypeError as error:
             raise ConfigError(_DAMAGED) from error
 
@@ -144,8 +146,7 @@ class Record(Layout):
     child: str | None = None  # the id of the child job
     error: str = ""
     is_large: bool = False  # `inline` is empty, and the result has a row of its own
-    inline: bytes = b""  # the result, or the error
-    length: float | None = None  # of a sleep: the seconds or the time that the code has given
+    inline: bytes = b""  # the result, or the error; for a sleep its length, from its start on
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @property

@@ -182,7 +182,7 @@ async def step_details(
     found: dict[str, Any] = {"key": record.key} if record.kind == "step" else {}
     if data and record.status == "failed":
         found["traceback"] = error_traceback(data)
-    elif data and record.status == "done" and with_values:
+    elif data and record.status == "done" and record.kind != "sleep" and with_values:
         found["result"] = shown(plain_of(data).value)
     return found
 
