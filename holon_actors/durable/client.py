@@ -91,7 +91,7 @@ class DurableJob(Generic[T]):
             _allow_imported(head.flow, len(sys.modules))
         if outcome.is_error:
             raise load_error(outcome.data)
-        return values.load_as(outcome.data, Any)
+        return self._client._result_of(outcome.data)
 
     def __repr__(self) -> str:
         return f"<job {self._id!r}>"
@@ -131,6 +131,9 @@ class JobClient:
         self._background.add(task)
         task.add_done_callback(self._background.discard)
         return task
+
+    def _result_of(self, data: bytes) -> Any:
+        return values.load_as(data, Any)
 
     async def _ending_of(self, job_id: str) -> Ending:
         jobs = self._jobs

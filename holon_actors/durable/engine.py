@@ -16,7 +16,7 @@ from holon_actors.durable.client import JobClient
 from holon_actors.durable.current import current_engine, shared_system
 from holon_actors.durable.entities.engine_part import Entities
 from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.refs import EntityRef, bound_ref
+from holon_actors.durable.entities.refs import EntityRef, bound_ref, load_with_refs
 from holon_actors.durable.entities.states import allow_classes_of
 from holon_actors.durable.host.duties import DurableSupervisor
 from holon_actors.durable.host.host import Host
@@ -136,6 +136,9 @@ class DurableEngine(JobClient):
         cls: Any = entity
         allow_classes_of(cls)
         return bound_ref(entity._entity_name, key, self)
+
+    def _result_of(self, data: bytes) -> Any:
+        return load_with_refs(data, self)
 
     def _system_for_asks(self) -> ActorSystem | None:
         """Return the actor system whose links asks use, if there is one."""

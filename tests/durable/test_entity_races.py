@@ -340,3 +340,14 @@ async def test_a_late_copy_of_a_claim_does_not_let_an_old_owner_commit(world):
     await (await host_of(world, Brief)).ref(Brief, "without state").send("reject")
     await asyncio.sleep(5)
     assert [await commit([write]) for write in late] == [[True], [False]]
+
+
+@simulated
+async def test_a_reference_in_the_result_of_a_job_can_be_asked(world):
+    @flow(durable=True)
+    async def open_account(name: str):
+        return {"account": Account.ref(name)}
+
+    await world.start(open_account, entities=[Account])
+    result = await world.client.execute(open_account, "ada")
+    assert await result["account"].ask(Deposit(3)) == 3

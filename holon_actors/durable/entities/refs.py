@@ -18,7 +18,7 @@ from holon_actors.durable.new_jobs import check_id
 from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
-from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.durations import DefaultSeconds, Duration, seconds_of
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import current_step
 from holon_actors.serving.entity_failures import mark_as_of_entity
@@ -27,16 +27,12 @@ from holon_actors.typed_values.setting_checks import check_integer
 if TYPE_CHECKING:
     from holon_actors.durable.engine import DurableEngine
 
-__all__ = ["ASK_TIMEOUT_S", "EntityRef", "allow_reply", "bound_ref", "refs_in"]
+__all__ = ["ASK_TIMEOUT_S", "EntityRef", "allow_reply", "bound_ref", "load_with_refs", "refs_in"]
 
 R = TypeVar("R")
 
 
-class _Default(float):
-    """A default that can be told from the same number given by the caller."""
-
-
-ASK_TIMEOUT_S: float = _Default(30.0)
+ASK_TIMEOUT_S: float = DefaultSeconds(30.0)
 
 # The timeout and the id of an ask or a send in a job. They are no part of the step's input.
 _step_options: ContextVar[tuple[float | None, str | None]] = ContextVar("holon_entity_step")
@@ -203,6 +199,15 @@ def _other_loop(engine: DurableEngine) -> asyncio.AbstractEventLoop | None:
         return None
     loop = own.link.loop
     return loop if loop.is_running() and loop is not asyncio.get_running_loop() else None
+
+
+def load_with_refs(data: bytes, engine: DurableEngine) -> Any:
+    """Return a stored value whose references use an engine."""
+    value = values.load_as(data, Any)
+    if b"EntityRef" in data:
+        for ref in refs_in(value):
+            vars(ref)["_bound"] = engine
+    return value
 
 
 def refs_in(value: Any) -> Iterator[EntityRef]:

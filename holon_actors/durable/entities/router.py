@@ -29,7 +29,7 @@ from holon_actors.durable.entities.activation import reused
 from holon_actors.durable.entities.effects import current_turn
 from holon_actors.durable.entities.messages import MOVED, Activate, AskEntity, Reply
 from holon_actors.durable.entities.placement import HostInfo, Hosts
-from holon_actors.durable.entities.refs import refs_in
+from holon_actors.durable.entities.refs import load_with_refs
 from holon_actors.durable.entities.sends import RecentSends
 from holon_actors.durable.entities.waits import Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
@@ -153,7 +153,7 @@ class Router:
             raise load_error(reply.data)
         if sends is not None:
             self._sends.handled(name, sends)
-        return self._value_of(reply.data)
+        return load_with_refs(reply.data, self._engine)
 
     async def _deliver(self, search: _Search) -> Reply:
         """Make attempts until one has a reply."""
@@ -325,13 +325,6 @@ class Router:
             task.cancel()
             await asyncio.wait([task])
 
-    def _value_of(self, data: bytes) -> Any:
-        value = values.load_as(data, Any)
-        if b"EntityRef" in data:
-            for ref in refs_in(value):
-                vars(ref)["_bound"] = self._engine
-        return value
-
     # --- stored messages and histories ---
 
     async def send(
@@ -376,7 +369,7 @@ class Router:
             for row in rows:
                 after = int.from_bytes(row.key[len(prefix) :])
                 if after <= newest:
-                    yield after, self._value_of(row.value)
+                    yield after, load_with_refs(row.value, self._engine)
 
 
 async def _response(host: ActorRef[Any], request: Activate | AskEntity) -> Reply | NodeUnreachable:

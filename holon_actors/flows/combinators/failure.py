@@ -17,7 +17,7 @@ from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.decorator import to_flow
-from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.durations import DefaultSeconds, Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.results import Err, Ok
@@ -131,6 +131,9 @@ class RetryBody(Body):
         return run
 
 
+_MAX_DELAY_S: float = DefaultSeconds(60.0)
+
+
 @overload
 def retry(
     f: F,
@@ -140,7 +143,7 @@ def retry(
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
-    max_delay: Duration = 60.0,
+    max_delay: Duration = _MAX_DELAY_S,
 ) -> F: ...
 @overload
 def retry(
@@ -151,7 +154,7 @@ def retry(
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
-    max_delay: Duration = 60.0,
+    max_delay: Duration = _MAX_DELAY_S,
 ) -> AsyncFlow[A, B]: ...
 @overload
 def retry(
@@ -162,7 +165,7 @@ def retry(
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
-    max_delay: Duration = 60.0,
+    max_delay: Duration = _MAX_DELAY_S,
 ) -> SyncFlow[A, B]: ...
 def retry(
     f: Callable[..., Any],
@@ -172,7 +175,7 @@ def retry(
     jitter: bool = True,
     retry_on: ErrorTypes = Exception,
     *,
-    max_delay: Duration = 60.0,
+    max_delay: Duration = _MAX_DELAY_S,
 ) -> Any:
     """Retry `f` if it fails, for at most `1 + max_retries` attempts in total. If the last attempt
     fails too, its error is raised unchanged.
@@ -187,7 +190,8 @@ def retry(
             do not retry together.
         retry_on: the exception class, or a tuple of classes, to retry on. `FlowInputError` and
             cancellation are never retried, and a `Rejected` only if you name its class here.
-        max_delay: the upper limit for a single delay, in seconds.
+        max_delay: the upper limit for a single delay: by default 60 s, or `delay` if that is
+            longer.
 
     Raises:
         ConfigError: a setting is out of range; the message names it.
@@ -196,6 +200,8 @@ def retry(
     check_integer("retry(max_retries)", max_retries, 0)
     delay_s = seconds_of("retry(delay)", delay, zero=True)
     delay_max_s = seconds_of("retry(max_delay)", max_delay, zero=True)
+    if max_delay is _MAX_DELAY_S:
+        delay_max_s = max(60.0, delay_s)
     if backoff not in GROWTHS:
         raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
     kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)

@@ -83,6 +83,14 @@ def test_no_wait_is_longer_than_max_delay() -> None:
     assert clock.slept == [1, 2, 3, 3, 3]
 
 
+def test_a_delay_of_more_than_a_minute_is_shortened_only_by_a_given_max_delay() -> None:
+    with using_clock(FakeClock(random=1)) as clock:
+        flows.retry(Flaky(2), delay="1h")(0)
+        flows.retry(Flaky(1), delay="1h", max_delay=60.0)(0)
+    assert isinstance(clock, FakeClock)
+    assert clock.slept == [3600, 3600, 60]
+
+
 def test_async_retry_waits_on_the_loop() -> None:
     async def main() -> float:
         await flows.retry(as_async(Flaky(3)), 3, delay=1, jitter=False)(0)
