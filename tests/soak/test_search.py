@@ -36,7 +36,7 @@ SECONDS = float(os.environ.get("HOLON_SOAK_SECONDS") or (600 if SOAK > 1 else 30
 USERS = [f"user{number}" for number in range(50)]
 FILES = 5  # in each directory
 PATIENCE_S = 120.0
-GROWTH_MAX = 24 * 1024 * 1024
+GROWTH_MAX = 10 * 1024 * 1024  # the call log and the sessions fill up, and growth is about 3 MB
 LONG_LIVED, SHORT_LIVED = ("server-a", "worker-a"), ("server-b", "worker-b")
 
 pytestmark = [
