@@ -281,18 +281,18 @@ class _Keeper:
         return False
 
     def start(self) -> None:
-        self._context = copy_context()  # a generator may reset a variable that it has set
-        self._context.run(self._open)
+        self._open()
 
     def stop(self) -> None:
         """Start to close the instance. `closed` is done when that is over."""
         self.opened.result()
         if not self.closed.done():
-            self._context.run(self._close)
+            self._close()
 
     def _open(self) -> None:
+        self._context = copy_context()  # a generator may reset a variable that it has set
         try:
-            self.value = self._instance.__enter__()
+            self.value = self._context.run(self._instance.__enter__)
         except BaseException as error:  # noqa: BLE001  # raised by `value_for`
             self._on_opened(error)
         else:
@@ -300,7 +300,7 @@ class _Keeper:
 
     def _close(self) -> None:
         try:
-            self._instance.__exit__(None, None, None)
+            self._context.run(self._instance.__exit__, None, None, None)
         except BaseException as error:  # noqa: BLE001  # raised when all are closed
             self.close_error = error
         self.closed.set_result(None)

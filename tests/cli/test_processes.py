@@ -40,6 +40,11 @@ async def hold(name: str) -> int:
         await asyncio.sleep(0.01)
     return {release}
 """
+JOB = """
+@flow(durable=True)
+async def job(name: str) -> list[int]:
+    return [await hold(name), (await who())["release"]]
+"""
 
 
 class Served:
@@ -82,9 +87,9 @@ class Served:
 def serve(start_holon, write):
     started = []
 
-    def serve(*options: str) -> Served:
-        write("app.py", SOURCE.format(release=1))
-        process = start_holon("serve", "app.py", "--processes", "2", "--json", *options)
+    def serve(*options: str, source: str = SOURCE, processes: int = 2) -> Served:
+        write("app.py", source.format(release=1))
+        process = start_holon("serve", "app.py", "--processes", str(processes), "--json", *options)
         started.append(process)
         return Served(process, write)
 
@@ -188,6 +193,18 @@ async def test_a_call_in_flight_at_a_reload_ends_with_the_old_code(serve, tmp_pa
         pass
     served.write("go on", "")
     assert await held == [1, 1]
+
+
+async def test_at_a_reload_a_job_ends_its_step_and_goes_on_with_the_new_code(serve, tmp_path):
+    source = SOURCE + JOB
+    served = serve("--http", "0", "--store", "jobs.db", source=source, processes=1)
+    job = asyncio.ensure_future(served.post("/job", "a", Prefer="wait=60"))
+    await until((tmp_path / "a").exists)
+    await served.reload(source.format(release=22), "reloading")
+    while (await served.post("/who"))["release"] == 1:
+        pass
+    served.write("go on", "")
+    assert await job == [1, 22]
 
 
 async def test_keys_and_counts_hold_across_processes_and_reloads(serve, tmp_path) -> None:

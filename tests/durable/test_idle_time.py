@@ -7,7 +7,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, Entity, Schedule
-from holon_actors.testing import Simulation
+from holon_actors.testing import Simulation, SimulationDeadlock
 from tests.durable.kit import LEASE_S, World
 
 DAY = 86_400
@@ -78,6 +78,45 @@ def test_an_idle_engine_keeps_its_lease_until_it_has_a_fault(fault):
         assert world.runs["long"] == 2
 
     run(scenario)
+
+
+def test_an_idle_engine_whose_clock_is_too_slow_loses_its_lease():
+    async def scenario(sim):
+        world = World(sim)
+        step = world.step("long", seconds=2 * DAY)
+        node = await world.start(step)
+        await world.client.submit(step)
+        await world.until_ran("long")
+        await world.start(step)
+        await asyncio.sleep(DAY)
+        sim.skew(node, drift=-0.9)
+        await asyncio.sleep(2 * LEASE_S)
+        assert world.runs["long"] == 2
+
+    run(scenario)
+
+
+def test_an_idle_engine_notices_within_a_poll_that_its_clock_was_set():
+    async def scenario(sim):
+        world = World(sim)
+        node = await world.start(trial)
+        link = world.engines[node]._host.link
+        await asyncio.sleep(DAY)
+        before = link._context.run(link.now)
+        sim.skew(node, offset=100)
+        await asyncio.sleep(0.25)
+        assert link._context.run(link.now) - before == pytest.approx(0.25, abs=0.1)
+
+    run(scenario)
+
+
+def test_a_wait_for_something_that_never_comes_is_a_deadlock():
+    async def scenario(sim):
+        async with DurableEngine(sim.store(), [trial]) as engine:
+            await engine.execute("missing", 1)
+
+    with pytest.raises(SimulationDeadlock, match=r"JobClient\.execute"):
+        run(scenario)
 
 
 @dataclass

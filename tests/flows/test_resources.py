@@ -22,6 +22,8 @@ from holon_actors import (
     needs,
     resource,
 )
+from holon_actors.flows._opening import Instance
+from holon_actors.flows.resource_set import _Keeper
 
 KINDS = ("function", "generator", "async function", "async generator")
 
@@ -350,3 +352,13 @@ def test_mistakes_in_a_declaration_say_what_to_write():
         resource(list, scope="request")
     with pytest.raises(AttributeError, match="decorate this function with @flow"):
         (lambda model=needs(model): model.upper())()
+
+
+def test_a_resource_can_be_closed_as_soon_as_it_is_open():
+    """As another thread does that has waited for it."""
+    log = []
+    keeper = _Keeper(Instance(logged(log, "model"), {}, "embed"))
+    keeper.opened.add_done_callback(lambda _: keeper.stop())
+    keeper.start()
+    assert keeper.closed.done()
+    assert keeper.close_error is None

@@ -31,6 +31,11 @@ class Clock:
         self._local_ns = 0
         self._rate = _PARTS
 
+    @property
+    def drift(self) -> float:
+        """The seconds that the clock gains in a second."""
+        return (self._rate - _PARTS) / _PARTS
+
     def local(self, true_ns: int) -> int:
         """Return the time that the clock shows at a true time."""
         return self._local_ns + (true_ns - self._true_ns) * self._rate // _PARTS

@@ -221,6 +221,8 @@ class SimLoop(VirtualTimeLoop):
         """Change the clock of a node from now on."""
         self._skewed = True
         life.clock.set(self._now_ns, step_ns, drift_ppb)
+        for idlers in self.idlers.values():
+            idlers.wake_all()
 
     def pause(self, life: Life) -> None:
         """Hold back all callbacks of a node until `resume`."""

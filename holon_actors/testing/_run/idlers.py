@@ -2,7 +2,8 @@
 
 Once a store has been quiet for a moment, repeated work is *parked*: it has no timer, and its lease
 is renewed here whenever time moves. A commit or a fault wakes all of it, each in its usual rhythm.
-Nothing is parked while the store has faults, or on a node that cannot reach it.
+Nothing is parked while the store has faults, or on a node that cannot reach it or whose clock
+drifts much.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from holon_actors.testing._loop.life import NODE, UP, Life
 __all__ = ["Idlers"]
 
 _QUIET_S = 1.0  # in which each part of an engine sees what another one has made of a change
+_DRIFT_MAX = 0.1  # beyond which it matters how often an engine reads the store's clock
 
 
 class _Parked:
@@ -63,8 +65,8 @@ class Idlers:
     def park(self, idle: Idle, took_s: float, wake: Callable[[], None]) -> _Parked | None:
         """See `holon_actors.durable.idling.park`."""
         now = self._clock()
-        if now - self._changed_at < _QUIET_S + took_s or not self._is_well(NODE.get()):
-            return None
+        if now - self._changed_at < _QUIET_S + abs(took_s) or not self._is_well(NODE.get()):
+            return None  # `took_s` is negative if the node's clock was set back
         parked_s = min([idle.most_s, *(at - now for at in self._times(idle))]) - idle.delay_s
         if parked_s <= idle.delay_s:
             return None
@@ -85,7 +87,8 @@ class Idlers:
         return self._table.read(0.0, [keys.under(prefix, limit)], ()).rows[0]
 
     def _is_well(self, life: Life | None) -> bool:
-        return (life is None or life.state is UP) and self._is_reachable(life)
+        is_steady = life is None or (life.state is UP and abs(life.clock.drift) <= _DRIFT_MAX)
+        return is_steady and self._is_reachable(life)
 
     # --- waking ---
 
@@ -94,7 +97,7 @@ class Idlers:
         if parked.timer is not None:
             parked.timer.cancel()
         if self._parked.pop(parked, False) is None and parked.idle.renewal is not None:
-            self._wake_all()  # they rely on this lease
+            self.wake_all()  # they rely on this lease
 
     def _wake(self, parked: _Parked) -> None:
         self._parked.pop(parked, None)
@@ -103,14 +106,15 @@ class Idlers:
         delay_s = period_s - (self._clock() - parked.since) % period_s
         parked.timer = self._loop.call_later(delay_s, parked.wake, context=parked.context)
 
-    def _wake_all(self) -> None:
+    def wake_all(self) -> None:
+        """Let all work go on, as something has changed that it may have to notice."""
         self._changed_at = self._clock()
         for parked in tuple(self._parked):
             self._wake(parked)
 
     def _watched_commit(self, writes: Sequence[Write]) -> list[bool]:
         if not all(map(self._is_renewal, writes)):
-            self._wake_all()
+            self.wake_all()
         return self._commit(writes)
 
     def _is_renewal(self, write: Write) -> bool:
@@ -124,7 +128,7 @@ class Idlers:
     def before_jump(self) -> None:
         """Wake all if a fault has begun that concerns one of them."""
         if self._parked and not all(map(self._is_well, {each.life for each in self._parked})):
-            self._wake_all()
+            self.wake_all()
 
     def after_jump(self) -> None:
         """Renew the leases that their engines would have renewed meanwhile."""

@@ -128,7 +128,8 @@ class SimulationRun:
         if type(store) is not SimStore and type(store) is not MemoryStore:
             return None
         if store not in loop.idlers:
-            is_reachable = getattr(store, "_is_reachable", lambda life: True)
+            # A store in memory has the clock of its caller, which may differ between nodes.
+            is_reachable = getattr(store, "_is_reachable", lambda life: not loop._skewed)
             loop.idlers[store] = Idlers(loop, store.table, store._clock, is_reachable)
         return loop.idlers[store]
 

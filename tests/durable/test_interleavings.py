@@ -1,0 +1,77 @@
+"""Calls that meet other work at an awkward moment."""
+
+import asyncio
+import sys
+
+import pytest
+
+from holon_actors import MailboxFull, flow, flows
+from holon_actors.durable import DurableEngine
+from holon_actors.durable.entities import router
+from tests.durable.bank import Account, Deposit
+from tests.durable.kit import simulated
+
+
+@flow
+async def double(number: int) -> int:
+    return 2 * number
+
+
+@flow(durable=True)
+async def job(number: int) -> int:
+    return await double(number) + await flows.wait_for_event("more", int)
+
+
+@pytest.mark.parametrize("reads_before", [1, 2, 3])
+@simulated
+async def test_a_job_is_listed_if_its_status_changes_between_two_reads(world, reads_before):
+    await world.client.submit(double, 1, id="first")
+    await world.client.submit(job, 1, id="second")
+    link, reads = world.client._jobs.link, []
+    read = link.read
+
+    async def read_and_cancel(*ranges, **options):
+        snapshot = await read(*ranges, **options)
+        reads.append(snapshot)
+        if len(reads) == reads_before:
+            await world.client.cancel("second")
+        return snapshot
+
+    link.read = read_and_cancel
+    assert [each.id for each in await world.client.jobs()] == ["second", "first"]
+    assert (await world.client.describe("second")).info.status == "cancelled"
+
+
+@simulated
+async def test_an_ask_is_tried_again_if_the_link_to_its_host_is_full(world, monkeypatch):
+    await world.start(entities=[Account])
+    account, respond, refusals = world.client.ref(Account, "ada"), router._response, [1, 2]
+    await account.ask(Deposit(1))
+
+    class Full:
+        async def ask(self, request, _timeout):
+            refusals.pop()
+            raise MailboxFull("the link", 1)
+
+    monkeypatch.setattr(
+        router, "_response", lambda to, ask: respond(Full() if refusals else to, ask)
+    )
+    assert await account.ask(Deposit(1)) == 2
+    assert not refusals
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks are new in Python 3.12")
+async def test_a_store_in_memory_works_with_eager_tasks():
+    loop = asyncio.get_running_loop()
+    before = loop.get_task_factory()
+    loop.set_task_factory(asyncio.eager_task_factory)
+    try:
+        async with DurableEngine(":memory:", [job], entities=[Account]) as engine:
+            submitted = await engine.submit(job, 20)
+            await engine.send_event(submitted.id, "more", 2)
+            assert await submitted == 42
+            account = engine.ref(Account, "ada")
+            await account.send(Deposit(1))
+            assert await account.ask(Deposit(2)) == 3
+    finally:
+        loop.set_task_factory(before)
