@@ -10,7 +10,7 @@ from holon_actors.durable import DurableEngine
 from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name
 from holon_actors.storage.store import ABSENT, Write
-from tests.durable.bank import Account, Balance, Deposit, Read
+from tests.durable.bank import Account, Balance, Deposit, Read, action, log_of
 from tests.durable.kit import simulated
 from tests.durable.test_scale import Counted, size
 from tests.support.waiting import until
@@ -69,3 +69,18 @@ async def test_entities_beyond_max_active_leave_the_memory():
         await until(lambda: host.active_count == 10)
         gc.collect()
         assert len(seen) <= 15
+
+
+@simulated
+async def test_reminders_that_are_often_replaced_come_in_order_and_take_little_memory(world):
+    def remind(account):
+        for n in range(30):
+            account.remind(str(n), str(n), after=4 - n / 10)
+        account.cancel_reminder("7")
+
+    async with DurableEngine(world.sim.store(), entities=[Account]) as engine:
+        ref, message = engine.ref(Account, "ada"), action(remind)
+        for _ in range(10):
+            await ref.ask(message)
+        assert len(engine._entities.host.active["Account"]["ada"].ledger._times) < 100
+        assert await log_of(ref, 29) == [f"{n} from ada" for n in range(29, -1, -1) if n != 7]

@@ -233,3 +233,26 @@ async def test_resuming_a_parent_resumes_the_child_that_has_failed(world):
     await world.client.resume(job.id)
     assert await job == 1
     assert world.runs == {"first": 1, "second": 2}
+
+
+@pytest.mark.parametrize("unwanted", [0, 300])
+@simulated
+async def test_events_of_many_names_arrive_in_the_order_in_which_they_were_sent(world, unwanted):
+    @durable
+    async def job():
+        got = []
+
+        async def take_two(name):
+            for _ in range(2):
+                got.append(await flows.wait_for_event(name, int))  # noqa: PERF401  # shared
+
+        await asyncio.gather(*(take_two(f"part-{n}") for n in range(20)))
+        return got
+
+    submitted = await world.client.submit(job)
+    await asyncio.gather(*(world.client.send_event(submitted.id, "a") for _ in range(unwanted)))
+    for n in range(40):
+        if n == 22:
+            await world.start(job)
+        await world.client.send_event(submitted.id, f"part-{7 * n % 20}", n)
+    assert await submitted == list(range(40))

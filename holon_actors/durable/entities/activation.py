@@ -145,6 +145,7 @@ class Activation:
         """Handle an ask, without a task if nothing has to be waited for."""
         turns = self.turns
         is_ready = turn.lookup is None or turn.lookup.done()
+        is_ready = is_ready and not self.host.jobs.time_slice.is_over()
         if turns.is_async or not turns.is_started or self._needs_inbox(turn) or not is_ready:
             return self._take_later(turn)
         return self._handle(turn)
@@ -168,7 +169,10 @@ class Activation:
 
     async def ready_for_turn(self) -> bool:
         """Wait until the next turn may start. Returns False if the entity is lost."""
-        return await self.commits.durable() if self.turns.is_async else not self.commits.is_fenced
+        if self.turns.is_async and not await self.commits.durable():
+            return False
+        await self.host.jobs.time_slice.wait()
+        return not self.commits.is_fenced
 
     def _handle(self, turn: Turn) -> Awaitable[None] | None:
         ask = turn.ask

@@ -257,6 +257,7 @@ class EntityHost:
             lease = await self.reads.read(keys.only(keys.lease(head.owner)))
             if lease.rows[0]:
                 return MOVED
+        await self.jobs.time_slice.wait()
         stamp = heads[0].stamp if heads else ABSENT
         loaded = self._load(kind, head, stamp, large[0].value if large else head.state)
         ledger = Ledger(head, stamp, (Reminder.of(row.value) for row in reminders), self.link.stamp)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from heapq import heapify, heappop, heappush
 from math import floor
 
 from holon_actors.durable.entities.effects import Effects
@@ -41,6 +42,9 @@ class Ledger:
         self.name = Name(head.type, head.key)
         self.stamp = stamp  # of the head row after the last write
         self.reminders = {each.name: each for each in reminders}
+        self._times: list[tuple[float, int, Reminder]] = []  # a heap, with outdated entries
+        self._time_count = 0
+        self._index_times()
         self.is_changed = False
         self.has_work_for_hosts = False  # a write has had messages or jobs
         self.submitted: list[bytes] = []  # the outbox rows of the last turn that had effects
@@ -132,12 +136,27 @@ class Ledger:
             return next(
                 each for each in self.reminders.values() if self.key_of(each.name) == failed
             )
-        return min(self.reminders.values(), key=lambda each: each.due, default=None)
+        return self._earliest()
+
+    def _earliest(self) -> Reminder | None:
+        times = self._times
+        while times and self.reminders.get(times[0][2].name) is not times[0][2]:
+            heappop(times)
+        return times[0][2] if times else None
+
+    def _index_times(self) -> None:
+        self._times = [(each.due, at, each) for at, each in enumerate(self.reminders.values())]
+        self._time_count = len(self._times)
+        heapify(self._times)
 
     def _set_reminder(self, name: str, reminder: Reminder | None) -> None:
         key = self.key_of(name)
         if reminder is not None:
+            if len(self._times) > 2 * len(self.reminders) + 16:
+                self._index_times()
             self.reminders[name] = reminder
+            heappush(self._times, (reminder.due, self._time_count, reminder))
+            self._time_count += 1
         elif self.reminders.pop(name, None) is None:
             return
         self.put(key, None if reminder is None else reminder.packed())
@@ -185,9 +204,9 @@ class Ledger:
         )
 
     def _plan_wake(self) -> None:
-        head = self.head
-        first = min((each.due for each in self.reminders.values()), default=None)
-        head.wake_at = first if head.failure is None else head.failure[2]
+        head, first = self.head, self._earliest()
+        due = None if first is None else first.due
+        head.wake_at = due if head.failure is None else head.failure[2]
 
     # --- writing ---
 

@@ -19,6 +19,7 @@ from holon_actors.durable.host.polling import Poller
 from holon_actors.durable.host.registry import Registry
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_run import StepRun
+from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.host.unreadable import Unreadable
 from holon_actors.durable.host.upkeep import ChangedJobs, delete_expired
 from holon_actors.durable.link import StoreLink
@@ -63,6 +64,7 @@ class Host:
         self.report = Report()
         self.unreadable = Unreadable()
         self.slots = Slots(max_concurrency)
+        self.time_slice = TimeSlice(link.loop, link.local_time, context)
         self.limits = Limits(link, self.id, self.spawn)
         self.leases = Leases(self, lease_s)
         self.poller, self.changed_jobs = Poller(self), ChangedJobs(self)

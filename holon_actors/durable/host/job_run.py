@@ -108,7 +108,17 @@ class JobRun:
         """Have `_advance` called soon."""
         if not self._is_scheduled and not self._is_gone:
             self._is_scheduled = True
-            self.host.link.loop.call_soon(self._advance, context=self.host.context)
+            self.host.link.loop.call_soon(self._on_wake, context=self.host.context)
+
+    def _on_wake(self) -> None:
+        if self.host.time_slice.is_over() and not self.is_ending:
+            self.host.spawn(self._advance_later())
+        else:
+            self._advance()
+
+    async def _advance_later(self) -> None:
+        await self.host.time_slice.wait()
+        self._advance()
 
     def signal(self, key: bytes) -> None:
         """Note a signal that the job's inbox has a new row. The job deletes it after its read."""
@@ -205,9 +215,9 @@ class JobRun:
             self.journal.flush()
 
     def _move_on(self, program: Program) -> None:
-        operations = self.operations
+        operations, is_over = self.operations, self.host.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
-            event = program.advance()
+            event = program.advance(is_over)
             self._take_changes(program)
             if isinstance(event, str):
                 break
@@ -222,6 +232,9 @@ class JobRun:
                 return
             if self._end is not None:
                 return
+            if is_over():
+                break
+        self.head.status = "running"  # so that a shutdown queues it
         self.wake()
 
     def _take_changes(self, program: Program) -> None:

@@ -20,6 +20,8 @@ __all__ = ["Happened", "Waits"]
 
 _EVENTS = 16  # of each name in one read
 _MESSAGES = 256
+_NAMES_MAX = 16  # that are read one by one; for more, one range has all events of the job
+_OTHER_EVENTS = 256  # in that range, beyond one for each name
 
 
 class Happened(NamedTuple):
@@ -44,6 +46,10 @@ class Waits:
         self._by_name: dict[str, dict[Call, None]] = {}
         self._by_nonce: dict[bytes, Call] = {}
         self._events: dict[str, deque[tuple[bytes, Event]]] = {}  # by the names that were read
+        self._firsts: list[tuple[float, str]] = []  # a heap of those events, with outdated entries
+        self._has_all = False  # the last read has shown all events, whatever their names
+        self._has_too_many = False  # it has tried to
+        self._most = 0  # rows of such a read
         self._outcomes: deque[tuple[bytes, Outcome]] = deque()
         self._has_more: set[str | None] = set()  # names with further rows; None for messages
 
@@ -55,6 +61,7 @@ class Waits:
             self._by_nonce[child_nonce] = call
         elif call.kind == "event":
             self._by_name.setdefault(call.name, {})[call] = None
+            self._note_first(call.name)
         if call.record.due is not None:
             self._timer_count += 1
             heappush(self._timers, (call.record.due, self._timer_count, call))
@@ -97,18 +104,22 @@ class Waits:
         """True if the inbox may have rows for a call that were not read."""
         if None in self._has_more and not self._outcomes:
             return True
-        return any(
+        return not self._has_all and any(
             name not in self._events or (name in self._has_more and not self._events[name])
             for name in self._by_name
         )
 
-    def plan_read(self) -> tuple[list[str], list[Range]]:
-        """Return the names of the events to read, and the ranges for `take_read`."""
+    def plan_read(self) -> tuple[list[str] | None, list[Range]]:
+        """Return the names of the events to read (None: all), and the ranges for `take_read`."""
+        messages = keys.under(keys.messages(*self._job), _MESSAGES)
+        if len(self._by_name) > _NAMES_MAX and not self._has_too_many:
+            self._most = len(self._by_name) + _OTHER_EVENTS
+            return None, [messages, keys.under(keys.events(*self._job), self._most)]
         names = list(self._by_name)
         events = [keys.under(keys.events(*self._job, name), _EVENTS) for name in names]
-        return names, [keys.under(keys.messages(*self._job), _MESSAGES), *events]
+        return names, [messages, *events]
 
-    def take_read(self, names: Sequence[str], snapshot: Snapshot) -> None:
+    def take_read(self, names: Sequence[str] | None, snapshot: Snapshot) -> None:
         """Replace what is known of the inbox."""
         messages, *events = snapshot.rows
         cancel = keys.messages(*self._job)
@@ -117,11 +128,32 @@ class Waits:
         outcomes = [(row.key, Outcome.of(row.value)) for row in messages if row.key != cancel]
         self._outcomes = deque(sorted(outcomes, key=lambda each: each[1].at))
         self._has_more = {None} if len(messages) == _MESSAGES else set()
-        self._events = {}
-        for name, rows in zip(names, events, strict=True):
+        self._has_too_many = names is None and len(events[0]) == self._most
+        self._has_all = names is None and not self._has_too_many
+        self._events, self._firsts = {}, []
+        for row in events[0] if self._has_all else ():
+            event = Event.of(row.value)
+            self._events.setdefault(event.name, deque()).append((row.key, event))
+        for name, rows in () if names is None else zip(names, events, strict=True):
             self._events[name] = deque((row.key, Event.of(row.value)) for row in rows)
             if len(rows) == _EVENTS:
                 self._has_more.add(name)
+        for name in self._events:
+            self._note_first(name)
+
+    def _note_first(self, name: str) -> None:
+        if events := self._events.get(name):
+            heappush(self._firsts, (events[0][1].sent_at, name))
+
+    def _first_event(self) -> Happened | None:
+        """Return the earliest event that a call waits for."""
+        while self._firsts:
+            at, name = self._firsts[0]
+            calls, events = self._by_name.get(name), self._events[name]
+            if calls and events and events[0][1].sent_at == at:
+                return Happened(at, next(iter(calls)), *events[0])
+            heappop(self._firsts)
+        return None
 
     def peek(self, *, only_children: bool = False) -> Happened | None:
         """Return the earliest thing that has happened, by the last read."""
@@ -131,10 +163,8 @@ class Waits:
             nonce = key[len(keys.messages(*self._job)) :]
             found.append(Happened(outcome.at, self._by_nonce.get(nonce), key, outcome))
         if not only_children:
-            for name, calls in self._by_name.items():
-                if events := self._events.get(name):
-                    key, event = events[0]
-                    found.append(Happened(event.sent_at, next(iter(calls)), key, event))
+            if (event := self._first_event()) is not None:
+                found.append(event)
             if (due := self.due) is not None and due <= self.read_at:
                 found.append(Happened(due, self._timers[0][2]))
         return min(found, key=lambda each: each.at, default=None)
@@ -143,5 +173,6 @@ class Waits:
         """Remove the row that `peek` has returned."""
         if isinstance(happened.what, Event):
             self._events[happened.what.name].popleft()
+            self._note_first(happened.what.name)
         elif happened.what is not None:
             self._outcomes.popleft()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextvars import Context, copy_context
 from hashlib import blake2b
 from typing import Any, NamedTuple, NoReturn
@@ -93,8 +93,10 @@ class Program(Recorder):
 
     # --- for the owner ---
 
-    def advance(self) -> Start | Pause | Ended | str | None:
-        """Run the code and replay results. Returns None if only new results can move it on."""
+    def advance(self, must_yield: Callable[[], bool] = bool) -> Start | Pause | Ended | str | None:
+        """Run the code and replay results. Returns None if only new results can move it on, and
+        `BUSY` after many results or once `must_yield` returns True.
+        """
         for _ in range(_RESULTS_PER_TURN):
             self._loop.run()
             if self._loop.refused is not None:
@@ -112,6 +114,8 @@ class Program(Recorder):
                 return self._not_a_step(self._loop.where_stuck())
             else:
                 return decision
+            if must_yield():
+                break
         return BUSY
 
     def deliver(self, call: Call) -> None:

@@ -113,9 +113,9 @@ def inbox(job_id: str, nonce: bytes) -> bytes:
     return b"m" + text(job_id) + nonce
 
 
-def events(job_id: str, nonce: bytes, name: str) -> bytes:
-    """Return the prefix of the events with one name. Their time follows."""
-    return inbox(job_id, nonce) + b"e" + text(name)
+def events(job_id: str, nonce: bytes, name: str | None = None) -> bytes:
+    """Return the prefix of all events, or of those with one name. Their time follows the name."""
+    return inbox(job_id, nonce) + b"e" + (b"" if name is None else text(name))
 
 
 def event_key(job_id: str, nonce: bytes, name: str, key: str | None) -> bytes:

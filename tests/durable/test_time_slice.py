@@ -1,0 +1,76 @@
+"""Turns and replays leave the event loop to others, however many are ready at once."""
+
+import asyncio
+from collections import Counter
+from contextlib import asynccontextmanager
+
+import pytest
+
+from holon_actors import flow, flows
+from holon_actors.durable import DurableEngine
+from holon_actors.durable.host.time_slice import SLICE_S
+from tests.durable.bank import Account, action, log_of
+from tests.support.waiting import until
+
+
+class SlowWork:
+    """Work that uses up a time slice, by a clock of its own."""
+
+    def __init__(self):
+        self.by_iteration = Counter()  # of the event loop
+        self._iteration = 0
+
+    def __call__(self):
+        self.by_iteration[self._iteration] += 1
+
+    @asynccontextmanager
+    async def counted_in(self, engine):
+        engine._host.time_slice._clock = lambda: 2 * SLICE_S * self.by_iteration.total()
+        engine._host.time_slice._ends_at = None
+        ticker = asyncio.create_task(self._tick())
+        yield
+        ticker.cancel()
+
+    async def _tick(self):
+        while True:
+            self._iteration += 1
+            await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("entities", [1, 20])
+@pytest.mark.parametrize("verb", ["ask", "send"])
+async def test_slow_turns_take_separate_iterations_and_keep_their_order(verb, entities):
+    work = SlowWork()
+
+    def note(text):
+        return action(lambda account: (work(), account.state.log.append(text)))
+
+    async with DurableEngine(":memory:", entities=[Account]) as engine, work.counted_in(engine):
+        refs = [engine.ref(Account, str(n)) for n in range(entities)]
+        texts = [str(n) for n in range(20 // entities)]
+        await asyncio.gather(*(log_of(ref, 0) for ref in refs))
+        await asyncio.gather(*(getattr(ref, verb)(note(text)) for ref in refs for text in texts))
+        await until(lambda: work.by_iteration.total() == 20)
+        assert [await log_of(ref, 0) for ref in refs] == [texts] * entities
+    assert max(work.by_iteration.values()) <= 4
+
+
+async def test_slow_replays_take_separate_iterations(tmp_path):
+    work = SlowWork()
+
+    @flow(durable=True)
+    async def job() -> int:
+        for _ in range(10):
+            await flows.step(int)
+            work()
+        return await flows.wait_for_event("go", int)
+
+    async with DurableEngine(tmp_path / "jobs.db", flows=[job]) as engine:
+        ids = [each.id for each in await asyncio.gather(*(engine.submit(job) for _ in range(6)))]
+        await until(lambda: len(engine._host._waiting) == 6)
+    work.by_iteration.clear()
+    async with DurableEngine(tmp_path / "jobs.db", flows=[job]) as engine, work.counted_in(engine):
+        await asyncio.gather(*(engine.send_event(each, "go", 1) for each in ids))
+        assert [await engine.job(each) for each in ids] == [1] * 6
+    assert work.by_iteration.total() == 60
+    assert max(work.by_iteration.values()) <= 4
