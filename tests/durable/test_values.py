@@ -264,6 +264,8 @@ def test_an_incompatible_change_names_the_field(fields, reason):
 
 
 def test_a_value_that_never_fitted_its_hint_still_loads():
+    lines = [Line("tea", 1), Line(None, 1.5)] * 2
+    assert copied(lines) == lines
     assert copied(Line(None, 1.5)) == Line(None, 1.5)
 
 

@@ -35,6 +35,7 @@ _HIDDEN = "h"  # private attributes, and fields that count for neither `__init__
 
 _CONTAINERS = (list, dict, set)
 _DATA_DEPTH_MAX = 8
+_FITTING_MAX = 64
 
 
 class Record:
@@ -49,15 +50,24 @@ class Record:
         self.fields = tuple(fields)
         self._required = frozenset(required)
         self._checks = {name: check_of(hints[name]) for name in fields if name in hints}
+        self._fitting: set[tuple[type, ...]] = set()  # types of the fields that need no check
 
     def read(self, value: Any) -> list[Any]:
         """Return the values of the fields, and the notes."""
-        values = {name: getattr(value, name) for name in self.fields}
-        misfits, notes = self._misfits(values), self._notes(value)
-        if not (misfits or notes):
-            return [*values.values(), None]
-        notes = {_MISFITS: misfits, **notes}
-        return [*values.values(), {key: note for key, note in notes.items() if note} or None]
+        items = [getattr(value, name) for name in self.fields]
+        types, notes = tuple(map(type, items)), self._notes(value)
+        if types not in self._fitting:
+            values = dict(zip(self.fields, items, strict=True))
+            if misfits := self._misfits(values):
+                notes = {_MISFITS: misfits, **notes}
+            elif len(self._fitting) < _FITTING_MAX and LEAVES.issuperset(types):
+                self._note_fitting(values)
+        items.append({key: note for key, note in notes.items() if note} or None if notes else None)
+        return items
+
+    def _note_fitting(self, values: dict[str, Any]) -> None:
+        if all(type(values[name]) in check.leaves for name, check in self._checks.items()):
+            self._fitting.add(tuple(map(type, values.values())))
 
     def restore(self, values: dict[str, Any], notes: dict[str, Any], *, checked: bool) -> Any:
         """Return a value with these fields. With `checked`, all of them have to fit their hints,

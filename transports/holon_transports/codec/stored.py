@@ -20,6 +20,7 @@ import msgpack
 from holon_actors.util.wire_names import stable_name
 from holon_transports.codec._definitions import Definition, Maker
 from holon_transports.codec._frames import Unframer
+from holon_transports.codec._lowering import SIMPLE
 from holon_transports.codec._marks import Code, Mark
 from holon_transports.codec._records import KINDS, NOTES, Record, record_of, without_class
 from holon_transports.codec._scripts import same_named, script_name
@@ -260,6 +261,8 @@ class _Encoder(Encoder):
                 self._use(sum(map(len, filter(_is_text, value.values()))))
         elif cls is dt.datetime:
             value = _with_standard_zone(value)
+        elif (known := self._known.get(cls)) is not None and known.shape.kind in KINDS:
+            return self._lower_message(value, left)
         else:
             self._check_array(value)
         return super().lower(value, left)
@@ -284,8 +287,16 @@ class _Encoder(Encoder):
             self._use(size)
 
     def _lower_fields(self, shape: Shape, fields: list[Any], left: int) -> None:
-        self._use(len(fields) + sum(len(item) for item in fields if type(item) in (str, bytes)))
-        super()._lower_fields(shape, fields, left)
+        size, is_simple = len(fields), left > 0
+        for item in fields:
+            if type(item) is str:
+                size += len(item)
+            elif type(item) not in SIMPLE:
+                size += len(item) if type(item) is bytes else 0
+                is_simple = False
+        self._use(size)
+        if not is_simple:
+            super()._lower_fields(shape, fields, left)
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, None]:
         shape = self._extensions.shape_for(cls) or adapter_for(cls)
