@@ -303,7 +303,7 @@ class DurableEngine(JobClient):
         host.abort()
         await host.wait_for_tasks()
         try:
-            async with asyncio.timeout(_LEASE_DELETE_S):
+            async with asyncio.timeout(min(_LEASE_DELETE_S, host.last_writes_s())):
                 await host.leases.give_up()
         except (TimeoutError, ConfigError):
             _log.warning("the store is unavailable: others take over when this lease has expired")

@@ -98,7 +98,7 @@ class Router:
         self._sends = sends
         self._routes: dict[Name, _Route] = {}
         self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set at its end
-        self._deadlines, self._remote_calls = Deadlines(link.loop), RemoteCalls(link)
+        self._deadlines, self._remote_calls = Deadlines(link), RemoteCalls(link)
         self._own_system: ActorSystem | None = None
         self._system_task: asyncio.Task[None] | None = None
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from contextvars import Context
 from math import inf
 from typing import TypeVar
 
@@ -25,8 +24,9 @@ _LEASE_CHECK_S = 2 * POLL_S
 class Deadlines:
     """The deadlines of the asks that wait for an activation on this event loop."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop = loop
+    def __init__(self, link: StoreLink) -> None:
+        self._loop = link.loop
+        self._context = link._context  # not that of a caller; in a simulation it selects the clock
         self._waiting: dict[asyncio.Future[Reply], float] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
@@ -48,9 +48,9 @@ class Deadlines:
     def _set_timer(self, at: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        # The timer belongs to no caller, so it gets none of their contexts.
-        self._timer = None if at == inf else self._loop.call_at(at, self._expire, context=Context())
-        self._timer_at = at
+        self._timer, self._timer_at = None, at
+        if at != inf:
+            self._timer = self._loop.call_at(at, self._expire, context=self._context.copy())
 
     def _expire(self) -> None:
         now, first = max(self._loop.time(), self._timer_at), inf

@@ -22,7 +22,7 @@ from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.host.unreadable import Unreadable
 from holon_actors.durable.host.upkeep import ChangedJobs, delete_expired
-from holon_actors.durable.link import StoreLink
+from holon_actors.durable.link import POLL_S, StoreLink
 from holon_actors.durable.new_jobs import NewJob
 from holon_actors.durable.replay.calls import Step
 from holon_actors.durable.rows import keys
@@ -86,6 +86,7 @@ class Host:
         self._waiting: dict[JobRun, None] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._is_empty = asyncio.Event()
+        self._gives_up_at: float | None = None
         registry.on_change = self.renew_soon
         self.spawn(self._unwind_at_the_end())
 
@@ -267,7 +268,14 @@ class Host:
                 _log.warning("the drain timeout has ended: steps of %d job(s) are stopped", busy)
             for run in tuple(self.runs.values()):
                 run.release_now()
-            await self._wait_empty(_LAST_WRITES_S)
+            await self._wait_empty(self.last_writes_s())
+
+    def last_writes_s(self) -> float:
+        """Return how long a shutdown still waits for the store. All its waits share one limit."""
+        now = self.link.local_time()
+        if self._gives_up_at is None:
+            self._gives_up_at = now + _LAST_WRITES_S
+        return max(self._gives_up_at - now, POLL_S)
 
     async def _wait_empty(self, timeout_s: float | None) -> bool:
         try:
