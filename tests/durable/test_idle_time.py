@@ -61,16 +61,22 @@ def test_a_schedule_fires_on_time_for_days_and_waits_for_a_long_job():
     run(scenario)
 
 
+async def a_day_into_a_step(sim):
+    """Return a world with two engines, and the node of the one that runs a long step."""
+    world = World(sim)
+    step = world.step("long", seconds=2 * DAY)
+    node = await world.start(step)
+    await world.client.submit(step)
+    await world.until_ran("long")
+    await world.start(step)
+    await asyncio.sleep(DAY)
+    return world, node
+
+
 @pytest.mark.parametrize("fault", ["crash", "pause", "cut"])
 def test_an_idle_engine_keeps_its_lease_until_it_has_a_fault(fault):
     async def scenario(sim):
-        world = World(sim)
-        step = world.step("long", seconds=2 * DAY)
-        node = await world.start(step)
-        await world.client.submit(step)
-        await world.until_ran("long")
-        await world.start(step)
-        await asyncio.sleep(DAY)
+        world, node = await a_day_into_a_step(sim)
         sim.network.cut(node, "store") if fault == "cut" else getattr(sim, fault)(node)
         await asyncio.sleep(LEASE_S / 2)
         assert world.runs["long"] == 1
@@ -82,13 +88,7 @@ def test_an_idle_engine_keeps_its_lease_until_it_has_a_fault(fault):
 
 def test_an_idle_engine_whose_clock_is_too_slow_loses_its_lease():
     async def scenario(sim):
-        world = World(sim)
-        step = world.step("long", seconds=2 * DAY)
-        node = await world.start(step)
-        await world.client.submit(step)
-        await world.until_ran("long")
-        await world.start(step)
-        await asyncio.sleep(DAY)
+        world, node = await a_day_into_a_step(sim)
         sim.skew(node, drift=-0.9)
         await asyncio.sleep(2 * LEASE_S)
         assert world.runs["long"] == 2
