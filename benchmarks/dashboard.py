@@ -42,7 +42,7 @@ new MutationObserver((_, observer) => {
   observer.disconnect();
 }).observe(document, { childList: true, subtree: true });
 """
-_PAINT = "performance.getEntriesByName('first-contentful-paint')[0].startTime"
+PAINT = "performance.getEntriesByName('first-contentful-paint')[0].startTime"
 
 
 class Counter(Actor):
@@ -104,7 +104,7 @@ async def look(address: str) -> dict[str, float]:
         await page.locator(".rows [role=row]").nth(5).wait_for()
         rows_ms = await page.evaluate("rowsAt")
         frames = sorted(await page.evaluate(_FRAMES, WATCHED_S))
-        paint_ms = await page.evaluate(_PAINT)
+        paint_ms = await page.evaluate(PAINT)
         await browser.close()
     return {
         "first paint, ms": paint_ms,
