@@ -1,7 +1,9 @@
 """Steps, their replay after a crash, and what may not be done outside of them."""
 
 import asyncio
+import gc
 import socket
+import weakref
 from dataclasses import dataclass
 
 import pytest
@@ -10,6 +12,7 @@ from holon_actors import ConfigError, OutcomeUnknown, context, current_context, 
 from holon_actors.durable import DurableEngine, JobPaused
 from holon_actors.flows import FlowTimeout, failure_path
 from tests.durable.kit import LEASE_S, durable, simulated
+from tests.support.waiting import until
 
 
 @dataclass
@@ -397,3 +400,24 @@ async def test_the_traceback_of_a_failed_job_has_only_the_frames_of_the_applicat
             await engine.execute(job, id="x")
         text = (await engine.describe("x")).traceback
     assert [line.split()[-1] for line in text.splitlines() if "File " in line] == ["job", "charge"]
+
+
+async def test_a_finished_job_is_freed_without_the_garbage_collector():
+    @flow
+    async def load(size: int) -> int:
+        return size
+
+    @durable
+    async def job(size: int) -> int:
+        return await load(size)
+
+    gc.disable()
+    try:
+        async with DurableEngine(":memory:", [job]) as engine:
+            submitted = await engine.submit(job, 1)
+            run = weakref.ref(engine._host.runs[submitted.id])
+            program = weakref.ref(run()._program)
+            await submitted
+            await until(lambda: run() is None and program() is None)
+    finally:
+        gc.enable()

@@ -166,11 +166,14 @@ class JobRun:
             self.journal.flush()
 
     def drop(self) -> None:
-        """Forget the job without another write."""
+        """Forget the job without another write. No reference cycle is left, so its values are freed
+        without the garbage collector.
+        """
         if self._is_gone:
             return
         self._is_gone = True
-        self.journal.fence()
+        self.journal.close()
+        self.operations.close()
         self.close_code()
         for step in self.operations.steps.values():
             if step.can_be_cancelled or not step.has_started:

@@ -52,7 +52,7 @@ class Journal:
         self.replay = Replay(())  # that of the job's program, once it has one
         self.is_fenced = False
         self._link = link
-        self._on_write = on_write
+        self._on_write: Callable[[bool], None] | None = on_write
         self._in_flight: asyncio.Future[bool] | None = None
         self._waiting: list[asyncio.Future[bool]] = []  # for the write in flight
         self._waiting_next: list[asyncio.Future[bool]] = []
@@ -98,12 +98,18 @@ class Journal:
         self._waiting_next = []
         self._answer()
 
+    def close(self) -> None:
+        """Write nothing any more, and let go of `on_write`."""
+        self._on_write = None
+        self.fence()
+
     def _written(self, applied: asyncio.Future[bool]) -> None:
         self._in_flight = None
         if applied.cancelled() or not applied.result():
             self.fence()
         self._answer()
-        self._on_write(self.rows.has_signalled)
+        if self._on_write is not None:
+            self._on_write(self.rows.has_signalled)
 
     def _answer(self) -> None:
         waiting, self._waiting = self._waiting, []

@@ -156,10 +156,10 @@ class Operations:
         if is_new:
             self.waits.add(call, rows.head.nonce)
         self.creating[call] = None
-        run.host.spawn(self._create(call, rows))
+        run.host.spawn(self._create(run, call, rows))
 
-    async def _create(self, call: Call, child: NewJob) -> None:
-        run, record = self._run, call.record
+    async def _create(self, run: JobRun, call: Call, child: NewJob) -> None:
+        record = call.record
         assert record is not None
         try:
             if await self._journal.durable():
@@ -175,6 +175,10 @@ class Operations:
             run.wake()
 
     # --- ending ---
+
+    def close(self) -> None:
+        """Let go of the job, which starts nothing any more. Its steps in flight still end."""
+        del self._run
 
     def step_ended(self, step: StepRun) -> None:
         """Take the end of a step's attempt, with or without a result."""

@@ -143,9 +143,12 @@ class Program(Recorder):
 
     def close(self) -> None:
         """Unwind the code. Its `finally` blocks start no step."""
+        if self._loop.is_ending:
+            return
         self._loop.end()
         if self._main.done() and not self._main.cancelled():
             self._main.exception()  # or asyncio would report it
+        del self._main  # its context refers to this object
 
     def _not_a_step(self, what: str) -> Pause:
         advice = "make that code a step with @flow or flows.step, or use flows.sleep"
