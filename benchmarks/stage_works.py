@@ -21,7 +21,12 @@ STAGE_WORKS = (
         name="stage-branches",
         title="two CPU-bound branches in processes",
         unit=MILLISECONDS,
-        entrants=_against_itself(10, IN_TURN, "in-turn"),
+        entrants=(
+            *_against_itself(10, IN_TURN, "in-turn"),
+            Entrant(
+                system="ProcessPoolExecutor", worker="holon_stages", size=10, options=("pool",)
+            ),
+        ),
         targets=(Relative(factor=1.67, peers=(IN_TURN,)),),
     ),
     Work(

@@ -1,6 +1,7 @@
 """Compositions and resources on an engine with its defaults."""
 
 import asyncio
+from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from statistics import median
 from time import perf_counter
@@ -31,8 +32,21 @@ def shifted(value: int, *, offset: int = needs(offset)) -> int:
     return value + offset
 
 
+def _branches_in_pool(repeats: int) -> float:
+    """The same with the standard library, which shows what the machine's cores allow."""
+    seconds = []
+    with ProcessPoolExecutor(2) as pool:
+        for _ in range(1 + repeats):
+            started = perf_counter()
+            assert list(pool.map(count_up, [STEPS] * 2)) == [STEPS // 2] * 2
+            seconds.append(perf_counter() - started)
+    return median(seconds[1:])
+
+
 async def branches(repeats: int) -> float:
     """Median seconds of one call with two branches."""
+    if "pool" in options():
+        return _branches_in_pool(repeats)
     branch = flow(count_up, isolation="auto" if "in-turn" in options() else "process")
     both = flows.parallel([branch, branch])
     seconds = []
