@@ -129,11 +129,11 @@ def test_a_resource_that_fails_to_open_ends_the_command_with_its_name(
 
 @pytest.mark.parametrize("isolation", ["auto", "process"])
 def test_a_signal_ends_a_server_that_is_still_loading(isolation, write, start_holon, tmp_path):
-    endless = "import threading; threading.Event().wait()"
+    endless = "import threading; open('loading', 'w').close(); threading.Event().wait()"
     source = FAILING.replace('raise FileNotFoundError("weights.onnx")', endless)
     write("app.py", source.format(isolation=isolation))
     process = start_holon(*SERVERS["http"])
-    wait_for(lambda: pids_in(tmp_path / "pool.log", "open"))
+    wait_for((tmp_path / "loading").exists)  # so the pool has reached its `yield`
     process.send_signal(signal.SIGTERM)
     out, err = process.communicate(timeout=50)
     assert (out, "Traceback" in err) == ("", False)

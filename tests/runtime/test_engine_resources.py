@@ -93,12 +93,12 @@ async def test_a_process_goes_on_loading_its_model_when_callers_give_up(is_stage
 
 @system
 async def test_a_shutdown_ends_a_process_that_is_still_loading(tmp_path, until):
-    journal = tmp_path / "journal"
+    journal, loading = tmp_path / "journal", tmp_path / "loading"
     weights = journaled(journal)
-    model = resource(lambda _=needs(weights): wait_for(lambda: False))
+    model = resource(lambda _=needs(weights): loading.touch() or wait_for(lambda: False))
     async with Engine(kill_grace=60) as engine:
         execution = engine.submit(user_of(model, "process"), None)
-        await until(lambda: pids_in(journal, "open"))
+        await until(loading.exists)  # so the weights have reached their `yield`
         execution.cancel()
     assert pids_in(journal, "close") == pids_in(journal, "open")
 
