@@ -27,7 +27,7 @@ from holon_actors.typed_values.setting_checks import (
     invalid_setting,
 )
 from holon_actors.util.backoff import GROWTHS, Growth, backoff_s
-from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
+from holon_actors.util.retry_log import RetryLog, cause_of, retry_text, warn_of_long_delay
 
 ErrorTypes = type[Exception] | tuple[type[Exception], ...]
 
@@ -190,8 +190,8 @@ def retry(
             do not retry together.
         retry_on: the exception class, or a tuple of classes, to retry on. `FlowInputError` and
             cancellation are never retried, and a `Rejected` only if you name its class here.
-        max_delay: the upper limit for a single delay: by default 60 s, or `delay` if that is
-            longer.
+        max_delay: the upper limit for a single delay, in seconds. If its default shortens `delay`,
+            a warning is logged.
 
     Raises:
         ConfigError: a setting is out of range; the message names it.
@@ -200,8 +200,8 @@ def retry(
     check_integer("retry(max_retries)", max_retries, 0)
     delay_s = seconds_of("retry(delay)", delay, zero=True)
     delay_max_s = seconds_of("retry(max_delay)", max_delay, zero=True)
-    if max_delay is _MAX_DELAY_S:
-        delay_max_s = max(60.0, delay_s)
+    if max_delay is _MAX_DELAY_S and delay_s > delay_max_s:
+        warn_of_long_delay(delay_s, delay_max_s)
     if backoff not in GROWTHS:
         raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
     kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
