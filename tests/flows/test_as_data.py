@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from holon_actors import flows
@@ -104,6 +104,7 @@ ENDS = [inc, halve, twice, small, flows.identity, flows.constant(4), add.reduce(
 
 
 @settings(max_examples=40, deadline=None)
+@example(flows.retry(inc, 0, 0), 1)
 @given(st.recursive(st.sampled_from(ENDS), larger, max_leaves=6), st.sampled_from([1, 4, [2, 3]]))
 def test_a_composition_that_was_sent_behaves_as_the_original(composed: AnyFlow, value: Any) -> None:
     whole = composed.maybe()

@@ -200,8 +200,10 @@ def retry(
     check_integer("retry(max_retries)", max_retries, 0)
     delay_s = seconds_of("retry(delay)", delay, zero=True)
     delay_max_s = seconds_of("retry(max_delay)", max_delay, zero=True)
-    if max_delay is _MAX_DELAY_S and delay_s > delay_max_s:
-        warn_of_long_delay(delay_s, delay_max_s)
+    if max_delay is _MAX_DELAY_S:
+        delay_max_s = float(delay_max_s)  # a subclass would change the flow's fingerprint
+        if delay_s > delay_max_s:
+            warn_of_long_delay(delay_s, delay_max_s)
     if backoff not in GROWTHS:
         raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
     kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
