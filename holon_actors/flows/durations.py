@@ -32,7 +32,3 @@ def _parsed(setting: str, text: str) -> float:
         return parse_duration(text)
     except ConfigError as error:
         raise invalid_setting(setting, text, str(error).rpartition(": expected ")[2]) from None
-
-
-class DefaultSeconds(float):
-    """A default that can be told, with `is`, from the same number given by the caller."""

@@ -18,7 +18,7 @@ from holon_actors.durable.new_jobs import check_id
 from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
-from holon_actors.flows.durations import DefaultSeconds, Duration, seconds_of
+from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import current_step
 from holon_actors.serving.entity_failures import mark_as_of_entity
@@ -32,7 +32,11 @@ __all__ = ["ASK_TIMEOUT_S", "EntityRef", "allow_reply", "bound_ref", "load_with_
 R = TypeVar("R")
 
 
-ASK_TIMEOUT_S: float = DefaultSeconds(30.0)
+class _Default(float):
+    """A default that can be told from the same number given by the caller."""
+
+
+ASK_TIMEOUT_S: float = _Default(30.0)
 
 # The timeout and the id of an ask or a send in a job. They are no part of the step's input.
 _step_options: ContextVar[tuple[float | None, str | None]] = ContextVar("holon_entity_step")

@@ -17,7 +17,7 @@ from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.decorator import to_flow
-from holon_actors.flows.durations import DefaultSeconds, Duration, seconds_of
+from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.results import Err, Ok
@@ -131,7 +131,7 @@ class RetryBody(Body):
         return run
 
 
-_MAX_DELAY_S: float = DefaultSeconds(60.0)
+_MAX_DELAY_S = 60.0
 
 
 @overload
@@ -200,10 +200,8 @@ def retry(
     check_integer("retry(max_retries)", max_retries, 0)
     delay_s = seconds_of("retry(delay)", delay, zero=True)
     delay_max_s = seconds_of("retry(max_delay)", max_delay, zero=True)
-    if max_delay is _MAX_DELAY_S:
-        delay_max_s = float(delay_max_s)  # a subclass would change the flow's fingerprint
-        if delay_s > delay_max_s:
-            warn_of_long_delay(delay_s, delay_max_s)
+    if delay_max_s == _MAX_DELAY_S < delay_s:
+        warn_of_long_delay(delay_s, delay_max_s)
     if backoff not in GROWTHS:
         raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
     kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)

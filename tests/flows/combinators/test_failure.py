@@ -86,7 +86,7 @@ def test_no_wait_is_longer_than_max_delay() -> None:
 
 def test_a_delay_that_the_default_of_max_delay_shortens_gets_one_warning(caplog) -> None:
     warn_of_long_delay.cache_clear()
-    flows.retry(Flaky(1), delay="2h", max_delay=60.0)
+    flows.retry(Flaky(1), delay="2h", max_delay="10min")
     flows.retry(Flaky(1), delay="1min")
     for _ in range(2):
         flows.retry(Flaky(1), delay="1h")
