@@ -121,3 +121,45 @@ def test_a_cluster_shows_its_coordinator_and_workers(
         assert json.loads(web.get(f"{url}/control")[1]) == {"possible": True, "allowed": False}
     finally:
         assert holon("cluster", "down").returncode == 0
+
+
+SIGNALLED = """
+import asyncio, signal
+from contextlib import asynccontextmanager
+from holon_actors import flow
+from holon_actors.cli.servers import serving
+from holon_actors.cli.servers.server_group import ServerGroup
+from holon_actors.integrations.http import HttpClient
+
+has_begun, is_draining = asyncio.Event(), asyncio.Event()
+
+@flow
+async def slow() -> None:
+    has_begun.set()
+    await is_draining.wait()
+    print("finished")
+
+async def call(address):
+    async with HttpClient(address) as client:
+        await client.call("slow")
+
+@asynccontextmanager
+async def slow_dashboard(server, options):
+    calling = asyncio.create_task(call(server.addresses["http"]))
+    await has_begun.wait()
+    signal.raise_signal(signal.SIGTERM)
+    await asyncio.shield(calling)
+    yield
+
+async def drain(self, timeout, drain=ServerGroup.drain):
+    is_draining.set()
+    return await drain(self, timeout)
+
+serving._dashboard, ServerGroup.drain = slow_dashboard, drain
+"""
+
+
+def test_a_call_finishes_after_a_sigterm_while_the_dashboard_starts(tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text(SIGNALLED)
+    ended = holon("serve", str(tmp_path / "app.py"), "--http=0", "--dashboard=0")
+    assert (ended.returncode, ended.stdout) == (0, "finished\n"), ended.stderr

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import signal
+import socket
 from collections import Counter
 from contextlib import asynccontextmanager
 
@@ -14,6 +15,7 @@ import aiohttp
 import psutil
 import pytest
 
+from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient
 from tests.support.waiting import until
 
@@ -228,6 +230,45 @@ async def test_a_sigterm_to_all_processes_at_once_lets_calls_finish(serve, tmp_p
     await served.logged("draining")
     served.write("go on", "")
     assert (await held, await asyncio.to_thread(served.process.wait, 60)) == (1, 0)
+
+
+async def test_a_process_drains_at_a_sigterm_as_soon_as_it_has_reported_ready(
+    start_holon, write, environment
+) -> None:
+    write("app.py", SOURCE.format(release=1))
+    (ours, theirs), (channel, their_channel) = socket.socketpair(), socket.socketpair()
+    with theirs, channel, their_channel:
+        shared = theirs.fileno(), their_channel.fileno()
+        environment[VARIABLE] = ",".join(map(str, (*shared, 0, 0)))
+        process = start_holon("serve", "app.py", "--http", "0", "--processes", "1", pass_fds=shared)
+        counted = asyncio.Event()
+
+        async def ready(flows) -> None:
+            process.terminate()
+            await counted.wait()  # the signal comes before the response
+
+        async def note_counts(readings) -> None:
+            counted.set()
+
+        link = ProcessLink({"ready": ready, "counted": note_counts})
+        await link.open(ours)
+        code = await asyncio.to_thread(process.wait, 120)
+        link.close()
+    assert (code, counted.is_set(), process.stderr.read()) == (0, True, "")
+
+
+async def test_a_process_that_is_killed_during_the_drain_is_logged(serve, tmp_path) -> None:
+    served = serve("--http", "0", processes=1)
+    (pid,) = served.facts["pids"]
+    held = asyncio.ensure_future(served.post("/hold", "a"))
+    await until((tmp_path / "a").exists)
+    served.process.terminate()
+    await served.logged("draining")
+    os.kill(pid, signal.SIGKILL)
+    await served.logged(f"process {pid} ended with signal 9")
+    with pytest.raises(aiohttp.ClientError):
+        await held
+    await asyncio.to_thread(served.process.wait, 60)
 
 
 async def test_the_processes_end_when_the_supervising_one_is_killed(serve) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import signal
 import socket
 import sys
@@ -20,6 +21,7 @@ from typing import Any, NoReturn
 
 import click
 
+from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.options.durable import hide_store
 from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.cli.servers.process_metrics import ProcessMetrics
@@ -57,8 +59,14 @@ class _Member:
     def terminate(self) -> None:
         if not self.is_ending:
             self.is_ending = True
+            self.send(signal.SIGTERM)
+
+    def send(self, number: int) -> None:
+        # Not `Process.send_signal`: it reaps a process that has just ended, and asyncio then
+        # reports the exit code 255.
+        if self.process.returncode is None:
             with suppress(ProcessLookupError):
-                self.process.terminate()
+                os.kill(self.process.pid, number)
 
 
 class ProcessGroup(Startable):
@@ -172,9 +180,11 @@ class ProcessGroup(Startable):
             await asyncio.wait(self._members.values(), timeout=self._stop_s + _END_S)
         for member in self._members:
             _log.error("process %d did not end in time, and is killed", member.process.pid)
-            with suppress(ProcessLookupError):
-                member.process.kill()
+            member.send(signal.SIGKILL)
         await asyncio.gather(*self._members.values())
+        for member in serving:
+            if member.process.returncode not in (0, ExitCode.FAILED):  # else it has logged why
+                _log.error("process %d ended with %s", member.process.pid, _ending_of(member))
         return sum(member.process.returncode != 0 for member in serving)
 
     async def stop(self) -> None:

@@ -113,15 +113,13 @@ class SupervisedGroup(ServerGroup):
         self._channel_ended = asyncio.Event()
 
     async def start(self) -> None:
-        """Start the servers, and then ask for connections."""
+        """Start the servers."""
         process = self._process
         await process.link.open(process.link_socket)
         await super().start()
         process.group = self
         process.channel.setblocking(False)
         asyncio.get_running_loop().add_reader(process.channel, self._receive)
-        with suppress(ConnectionError):  # the channel has ended too
-            await process.link.request("ready", self._flows, *self._entities)
 
     def _receive(self) -> None:
         loop = asyncio.get_running_loop()
@@ -142,7 +140,12 @@ class SupervisedGroup(ServerGroup):
             task.add_done_callback(self._adopting.discard)
 
     async def serve_forever(self) -> NoReturn:
-        """Serve until this process is replaced, or the supervising one has died."""
+        """Ask for connections, and serve until this process is replaced, or the supervising one has
+        died.
+        """
+        # Not in `start`: once the other process has this request, a signal must lead to a drain.
+        with suppress(ConnectionError):  # the channel has ended too
+            await self._process.link.request("ready", self._flows, *self._entities)
         await self._report_until_replaced()
         self._retired_at = asyncio.get_running_loop().time()
         if self._jobs is not None:  # now, as retiring may leave steps none of the drain timeout

@@ -11,7 +11,13 @@ import json
 import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+)
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
 
@@ -210,19 +216,16 @@ async def _serve(
 ) -> tuple[int, str | None]:
     made = make()
     probed = _Probed(made)
-    async with (
-        _health(probed, options.health) as health,
-        made as server,
-        _traces(server, options),
-        _dashboard(server, options.dashboard) as dashboard,
-    ):
-        probed.server = server
-        if describe is not None and (started := describe(server)) is not None:
-            if dashboard is not None:
-                text = f"{started.text}\ndashboard at {dashboard}"
-                started = Announcement(text, started.fields | {"dashboard": dashboard})
-            announce(started, health, as_json=options.as_json)
-        try:
+    async with _health(probed, options.health) as health, made as server, AsyncExitStack() as stack:
+        try:  # the server accepts work from here on
+            await stack.enter_async_context(_traces(server, options))
+            dashboard = await stack.enter_async_context(_dashboard(server, options.dashboard))
+            probed.server = server
+            if describe is not None and (started := describe(server)) is not None:
+                if dashboard is not None:
+                    text = f"{started.text}\ndashboard at {dashboard}"
+                    started = Announcement(text, started.fields | {"dashboard": dashboard})
+                announce(started, health, as_json=options.as_json)
             await server.serve_forever()
         except asyncio.CancelledError:
             task = asyncio.current_task()
