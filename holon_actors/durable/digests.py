@@ -22,7 +22,7 @@ from functools import lru_cache, partial
 from hashlib import blake2b
 from inspect import Parameter, isroutine
 from pathlib import PurePath
-from types import CodeType, FunctionType, SimpleNamespace
+from types import FunctionType, SimpleNamespace
 from typing import Any, get_origin
 from uuid import UUID
 
@@ -30,6 +30,7 @@ from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter_for
 from msgpack import ExtType, Packer
 
+from holon_actors.durable.code_names import names_in
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
 from holon_actors.flows.schema import ExternalInput
@@ -216,15 +217,8 @@ def _is_constant(factory: Any) -> bool:
     if factory.__closure__:
         return False
     names = vars(builtins) | factory.__globals__
-    used = [names.get(name) for name in _names_in(factory.__code__) if name != "copy"]
+    used = [names.get(name) for name in names_in(factory.__code__) if name != "copy"]
     return all(_is_container(each) or each in _CONSTANT_CLASSES for each in used)
-
-
-def _names_in(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):  # a comprehension, before Python 3.12
-            yield from _names_in(constant)
 
 
 def _is_container(value: Any) -> bool:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from types import CodeType
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from holon_actors.durable import values
+from holon_actors.durable.code_names import names_in
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head
@@ -136,7 +136,7 @@ def named_in(function: Any) -> tuple[list[AnyFlow], bool]:
     code = getattr(function, "__code__", None)
     if code is None:
         return [], False
-    names = list(_names_in(code))
+    names = list(names_in(code))
     found = [function.__globals__.get(name) for name in names]
     for cell in function.__closure__ or ():
         try:
@@ -144,10 +144,3 @@ def named_in(function: Any) -> tuple[list[AnyFlow], bool]:
         except ValueError:  # not assigned yet
             continue
     return [each for each in found if isinstance(each, Flow)], "child" in names
-
-
-def _names_in(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _names_in(constant)
