@@ -254,19 +254,23 @@ def load_untyped(data: bytes) -> Any:
     return _load(data, "none")
 
 
-def load_plain(data: bytes) -> Any:
-    """Return a stored value as JSON data. A part that has no JSON form becomes a short text."""
-    return _json_data(_load(data, "text"))
+def load_plain(data: bytes, *, allow_nan: bool = False) -> Any:
+    """Return a stored value as JSON data. A part that has no JSON form becomes a short text. NaN
+    and the infinities become None, unless `allow_nan` is true.
+    """
+    return _json_data(_load(data, "text"), allow_nan)
 
 
-def _json_data(value: Any) -> Any:
+def _json_data(value: Any, allow_nan: bool = False) -> Any:
     cls = type(value)
+    if cls is float and allow_nan:
+        return value
     if cls is dict:
-        return {_json_key(key): _json_data(item) for key, item in value.items()}
+        return {_json_key(key): _json_data(item, allow_nan) for key, item in value.items()}
     if cls is list or cls is tuple:
-        return [_json_data(item) for item in value]
+        return [_json_data(item, allow_nan) for item in value]
     if cls is set or cls is frozenset:
-        return _json_data(in_order(value))
+        return _json_data(in_order(value), allow_nan)
     if isinstance(value, str):
         return str(value)
     try:
