@@ -32,9 +32,11 @@ from holon_actors.durable.rows.layouts import (
     unpack,
 )
 from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.schedules.stored import key_of
+from holon_actors.durable.schedules.times import schedule_of
 from holon_actors.durable.stored_errors import error_traceback
 from holon_actors.serving.errors import KeyReused
-from holon_actors.storage.store import ABSENT, Range, Store, Write
+from holon_actors.storage.store import ABSENT, Range, Row, Store, Write
 
 if TYPE_CHECKING:
     from holon_actors.durable.host.host import Host
@@ -82,28 +84,43 @@ class JobStore:
         `KeyReused`.
         """
         link, head = self.link, job.head
-        if self.host is None:
-            (row,) = await link.get([keys.head(head.id)])  # also tells the time
-        else:
-            row = None
+        name = schedule_of(head.id)
+        wanted = [keys.head(head.id)] + ([] if name is None else [key_of(name)])
+        row: Row | None = None
+        schedule: list[Row | None] = []
+        if self.host is None or name is not None:
+            row, *schedule = await link.get(wanted)  # also tells the time
         while row is None:
             attempt = job.attempt()
             now = link.ordered(link.in_seconds(0))
             wait_s = delay_s and max(link.due_in(delay_s) - now, delay_s)
             attempt.schedule(now, delay_s=wait_s, timeout_s=timeout_s)
-            if self.host is None:
+            if schedule and schedule[0] is not None:
+                is_created = await self._create_for_schedule(attempt, schedule[0])
+            elif self.host is None:
                 is_created = await link.write(attempt.write(link.stamp()))
             else:
                 is_created = await self.host.create(attempt)
             if is_created:
                 return attempt.head
-            (row,) = await link.get([keys.head(head.id)])
+            row, *schedule = await link.get(wanted)
         found = Head.of(row.value)
         if not job.is_same_as(found):
             error = KeyReused(head.id)
             error.args = (f"the job id {head.id!r} is used for another flow or input",)
             raise error
         return found
+
+    async def _create_for_schedule(self, job: NewJob, schedule: Row) -> bool:
+        """Store a job whose id a schedule may be about to use. As the schedule's row guards all
+        jobs with such ids, only one of the two writes is applied.
+        """
+        write = job.write(self.link.stamp())
+        puts = [(write.key, job.head.packed()), *write.puts]
+        guarded = Write(schedule.key, schedule.stamp, write.stamp, schedule.value, puts)
+        is_created = await self.link.write(guarded)
+        self._poll_soon()
+        return is_created
 
     async def send_event(self, job_id: str, name: str, value: bytes, key: str | None) -> bool:
         """Store an event, unless one with its key is stored. Returns False if the job has

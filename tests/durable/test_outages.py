@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import shutil
 
 import pytest
@@ -130,6 +131,26 @@ async def test_an_engine_claims_a_waiting_job_again_that_was_taken_from_it(world
     await asyncio.sleep(2)
     assert (await world.client.describe(waiting.id)).engine is not None
     assert await waiting == 2
+
+
+@simulated
+async def test_an_engine_whose_lease_has_expired_names_its_steps_and_what_to_set(
+    world, monkeypatch
+):
+    lines, logger = [], logging.getLogger("holon_actors.durable")
+    monkeypatch.setattr(logger, "warning", lambda text, *args: lines.append(text % args))
+    earlier, slow = world.step("earlier"), world.step("slow", seconds=8)
+    node = await world.start(flow(earlier | slow, name="job"))
+    await world.start(add)
+    job = await world.client.submit("job", 1)
+    await asyncio.sleep(5)
+    world.sim.pause(node)
+    await asyncio.sleep(LEASE_S + 2)
+    world.sim.resume(node)
+    assert await job == 1
+    (line,) = (each for each in lines if "had expired" in each)
+    assert "(lease: 10 s)" in line
+    assert line.endswith("\"process\", or set a longer `lease`. Steps at that time: 'slow'")
 
 
 @simulated

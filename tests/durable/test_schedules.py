@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from holon_actors import flow, flows
-from holon_actors.durable import ConfigError, DurableEngine, JobTimeout, Schedule
+from holon_actors.durable import ConfigError, DurableEngine, JobTimeout, KeyReused, Schedule
 from holon_actors.durable.schedules.planning import BATCH, plan
 from holon_actors.durable.schedules.times import SECOND, Times, job_id_of, moment_of, time_of
 from holon_actors.flows import FlowInputError
@@ -243,3 +243,27 @@ def test_an_engine_rejects_schedules_that_cannot_run():
         DurableEngine(":memory:", (), [Schedule(count, every=1)])
     with pytest.raises(ConfigError, match="schedules"):
         DurableEngine(":memory:", (), [count])
+
+
+@pytest.mark.parametrize("early_s", [0.07, -0.07])
+@simulated
+async def test_a_submit_under_the_id_of_a_time_that_is_due_makes_one_job(world, early_s):
+    clock, tick = await Clock.of(world), world.step("tick")
+    store, commit = world.sim.store(), world.sim.store().commit
+
+    async def slow_commit(writes):
+        await asyncio.sleep(0.15)
+        return await commit(writes)
+
+    store.commit = slow_commit
+    await world.start(schedules=[Schedule(tick, every=10, input="scheduled")])
+    job_id = job_id_of("tick", time_of(clock.zero + 10))
+    await clock.until(10 - early_s)
+    try:
+        await world.client.submit(tick, "manual", id=job_id)
+        wanted = "manual"
+    except KeyReused:
+        wanted = "scheduled"
+    await clock.until(15)
+    assert [(each.id, each.status) for each in await world.client.jobs()] == [(job_id, "done")]
+    assert world.ran == [("tick", wanted)]

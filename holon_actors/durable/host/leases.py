@@ -29,6 +29,7 @@ _RENEWALS = 4  # in the time of a lease
 _OUTAGE = 0.6  # of a lease without a renewal, after which others may have missed theirs too
 _RECONNECT_S = 1.0  # in which an engine renews its lease after an outage
 _RECOVERED = 256  # jobs in one poll
+_STEPS_SHOWN = 20
 _IDLE_WITH_JOBS_S = 600.0  # as a job can be lost without a write
 
 _log = logging.getLogger("holon_actors.durable")
@@ -40,6 +41,7 @@ class Leases:
     def __init__(self, host: Host, lease_s: float) -> None:
         self.peers = Peers()
         self.lease_s = lease_s
+        self.ended_steps: set[str] = set()  # their names, since the last renewal
         self._host, self._link = host, host.link
         self._process = None if is_simulated(host.link.loop) else processes.this_process()
         self._stamp = ABSENT
@@ -79,7 +81,8 @@ class Leases:
                 self._stamp = ABSENT  # unknown, until the write returns
                 if await link.write(write, patient=patient):
                     break
-                _log.warning("the lease of engine %s had expired, and is renewed", self._host.id)
+                self._warn_of_expiry()
+            self.ended_steps.clear()
             if not self.is_current:
                 self.note_outage()
             if not self.is_held:
@@ -87,6 +90,19 @@ class Leases:
             self._stamp, self._renewed_at, self._is_missing = write.stamp, began, False
         delay_s = self.lease_s / _RENEWALS - (link.local_time() - began)
         return Idle(delay_s, renewal=Renewal(key, self._note_renewal)) if delay_s > 0 else 0.0
+
+    def _warn_of_expiry(self) -> None:
+        host, advice = self._host, ""
+        in_flight = (call.name for run in host.runs.values() for call in run.operations.steps)
+        if names := sorted({*self.ended_steps, *in_flight}):
+            advice = (
+                "; if a step has held the GIL or blocked the event loop, give it"
+                ' isolation="process", or set a longer `lease`. Steps at that time: '
+            ) + ", ".join(map(repr, names[:_STEPS_SHOWN]))
+        _log.warning(
+            "the lease of engine %s had expired, and is renewed after %.1f s (lease: %g s)%s",
+            *(host.id, self._link.local_time() - self._renewed_at, self.lease_s, advice),
+        )
 
     def _note_renewal(self, now: float) -> None:
         self._renewed_at = self._link.local_time()

@@ -128,7 +128,11 @@ class Operations:
                 self._journal.fail(record, OutcomeUnknown(call.name))
                 self.results.append(call)
             elif record is not None and record.crashes >= POISON_CRASHES:
-                detail = f"step {call.name!r} was in flight during {record.crashes} crashes"
+                detail = (
+                    f"step {call.name!r} was in flight during {record.crashes} crashes: check"
+                    " whether it runs out of memory or ends its process. If it holds the GIL or"
+                    ' blocks the event loop for longer than `lease`, give it isolation="process"'
+                )
                 self._run.pause(Pause("poison", call.name, detail, record))
             elif not self._run.is_ending:
                 self.steps[call] = StepRun(self._run, call)

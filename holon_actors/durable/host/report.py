@@ -46,6 +46,10 @@ class Report:
         elif isinstance(end, Ended) and isinstance(end.error, Exception):
             _log.warning("the cleanup of job %r has failed", head.id, exc_info=end.error)
 
+    def interrupted(self, head: Head, step: Step, error: BaseException) -> None:
+        """Note a step that a signal has interrupted."""
+        _log.warning("job %r: a signal has interrupted step %r: %r", head.id, step.name, error)
+
     def check_labels(self, step: Step, head: Head, labels: frozenset[str]) -> None:
         """Warn once of a step that a durable function calls on an engine without its labels."""
         lacking = ", ".join(sorted(set(step.flow.meta.requires) - labels))

@@ -14,6 +14,7 @@ from holon_transports.errors import CodecError
 
 from holon_actors.durable import values
 from holon_actors.durable.host.limits import Release
+from holon_actors.durable.host.signals import is_interruption
 from holon_actors.durable.replay.calls import Call, Limit, Permit, Step
 from holon_actors.durable.replay.program import pause_for
 from holon_actors.durable.rows.layouts import Record
@@ -272,6 +273,7 @@ class StepRun:
 
     def _end(self) -> None:
         self._free_slot()
+        self._run.host.leases.ended_steps.add(self._step.name)
         self._run.step_ended(self)
 
     def _succeed(self, result: Any) -> None:
@@ -290,7 +292,20 @@ class StepRun:
         has_ended = self._execution is not None and self._execution.done()
         if isinstance(error, KeyboardInterrupt) or not (has_ended or isinstance(error, Exception)):
             raise error
-        self._fail(error)
+        if has_ended and is_interruption(error, is_draining=self._run.host.is_draining):
+            self._note_interruption(error)
+        else:
+            self._fail(error)
+
+    def _note_interruption(self, error: BaseException) -> None:
+        """Count it as a crash unless the engine drains, so that the step does not run for ever."""
+        run, record = self._run, self.call.record
+        assert record is not None
+        if record.status == "running":
+            record.status = "interrupted"
+            record.crashes += not run.host.is_draining
+            run.journal.save(record)
+            run.host.report.interrupted(run.head, self._step, error)
 
     def _fail(self, error: BaseException) -> None:
         journal, step = self._run.journal, self._step

@@ -151,7 +151,7 @@ class Program(Recorder):
         del self._main  # its context refers to this object
 
     def _not_a_step(self, what: str) -> Pause:
-        advice = "make that code a step with @flow or flows.step, or use flows.sleep"
+        advice = "make it a step with @flow or flows.step, or use flows.sleep or flows.timeout"
         return Pause("not-a-step", None, f"{what}, which is not a step; {advice}")
 
     def _ended(self) -> Ended:

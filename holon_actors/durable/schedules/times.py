@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
@@ -10,10 +11,11 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim
 
-__all__ = ["SECOND", "Times", "job_id_of", "moment_of", "time_of"]
+__all__ = ["SECOND", "Times", "job_id_of", "moment_of", "schedule_of", "time_of"]
 
 SECOND = 1_000_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
 def time_of(seconds: float) -> int:
@@ -30,6 +32,12 @@ def job_id_of(name: str, time: int) -> str:
     """Return the id of a schedule's job. It has a fraction of a second only if the time has."""
     digits = "microseconds" if time % 1_000 else "milliseconds" if time % SECOND else "seconds"
     return f"{name}@{moment_of(time).replace(tzinfo=None).isoformat(timespec=digits)}Z"
+
+
+def schedule_of(job_id: str) -> str | None:
+    """Return the name of the schedule that could give a job this id, or None."""
+    name, _, time = job_id.rpartition("@")
+    return name if name and _TIME.fullmatch(time) else None
 
 
 @dataclass(frozen=True, slots=True)
