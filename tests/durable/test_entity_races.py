@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from holon_actors import AskTimeout, NotInHandler, flow
-from holon_actors.durable import DurableEngine, Entity
+from holon_actors import AskDeadlock, AskTimeout, ConfigError, NotInHandler, flow
+from holon_actors.durable import DurableEngine, Entity, EntityRef
 from holon_actors.durable.entities import sends
 from holon_actors.durable.entities.activation import Activation
 from holon_actors.durable.entities.messages import MOVED
@@ -106,6 +106,82 @@ async def test_a_stopped_hook_that_hangs_does_not_block_its_entity_for_ever(worl
     await asyncio.sleep(2)
     assert await account.ask(Deposit(1)) == 2
     assert 10 < world.sim.time() < 13
+
+
+@pytest.mark.parametrize("active", ["a", "ab", "abc"])
+@simulated
+async def test_stopped_hooks_that_ask_each_other_do_not_delay_a_shutdown(world, active):
+    refused = []
+
+    class Player(Account):
+        async def stopped(self):
+            try:
+                await self.ask(Player.ref({"a": "b", "b": "c", "c": "a"}[self.key]), Deposit(1))
+            except AskDeadlock as error:
+                refused.append(str(error))
+
+    engine = await host_of(world, Player)
+    for key in active:
+        await engine.ref(Player, key).ask(Deposit(1))
+    await engine.shutdown()
+    assert world.sim.time() < 1
+    assert "form a cycle" in refused[0]
+
+
+@simulated
+async def test_a_stopped_hook_gives_way_to_the_turn_that_it_waits_for(world):
+    class Guest(Account):
+        async def stopped(self):
+            await self.ask(Room.ref("hall"), None)
+
+    class Room(Entity[Balance]):
+        async def receive(self, message, sender):
+            if message is not None:
+                await asyncio.sleep(1)
+                return await self.ask(Guest.ref("ada"), message)
+            return None
+
+    engine = await host_of(world, Guest, Room)
+    await engine.ref(Guest, "ada").ask(Deposit(1))
+    asked = asyncio.create_task(engine.ref(Room, "hall").ask(Deposit(1), timeout=3))
+    await asyncio.sleep(0.5)
+    await engine.shutdown()
+    assert await asked == 2
+
+
+@simulated
+async def test_the_stopped_hooks_of_a_shutdown_can_ask_along_a_chain(world):
+    class Level(Account):
+        async def stopped(self):
+            if self.key != "a":
+                await self.ask(Level.ref(self.key[1:]), Deposit(self.state.amount))
+
+    engine = await host_of(world, Level)
+    await engine.ref(Level, "aaaa").ask(Deposit(5))
+    await engine.ref(Level, "a").ask(Deposit(1))
+    await engine.shutdown()
+    assert await (await host_of(world, Level)).ref(Level, "a").ask(Deposit(0)) == 6
+
+
+@simulated
+async def test_a_lone_surrogate_in_a_key_or_an_id_reaches_another_host(world):
+    class Teller(Entity[Balance]):
+        async def receive(self, message, sender):
+            return await self.ask(Account.ref(self.key), message)
+
+    await host_of(world, Teller)
+    local = (await host_of(world)).ref(Account, "é\ud800")
+    for _ in range(2):
+        assert await world.client.ref(Teller, local.key).ask(Deposit(1), id="\udcff") == 1
+    assert await local.ask(Deposit(1)) == 2
+
+
+@simulated
+async def test_a_send_to_an_invalid_reference_fails_its_turn(world):
+    account = (await host_of(world)).ref(Account, "ada")
+    with pytest.raises(ConfigError, match="1 to 512"):
+        await account.ask(action(lambda self: self.send(EntityRef("Account", 5), Deposit(1))))
+    assert [each async for each in account.history(after=2**64)] == []
 
 
 @simulated

@@ -10,9 +10,9 @@ from types import new_class
 import pytest
 from pydantic import BaseModel, Field
 
-from holon_actors import ConfigError, Request, message
+from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import DurableEngine, Entity, StateUnreadable, values
-from tests.durable.bank import Balance
+from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
 
 
@@ -126,6 +126,7 @@ def test_classes_that_cannot_work_are_rejected_at_once():
         ([entity(plain), entity(plain)], "two entity classes"),
         ([entity(Line)], "'size' of Line needs a default"),
         ([entity(plain, version=2)], "upgrade"),
+        ([entity(plain, lambda cls, stored: stored, version=2)], "upgrade must take"),
         ([entity(dict)], "dataclass or a pydantic model"),
         ([type("Bare", (Entity,), {})], r"Entity\[State\]"),
         ([int], "not a subclass"),
@@ -158,3 +159,37 @@ def test_the_classes_of_events_and_replies_are_known_before_the_first_turn():
     stored = values.dump([Opened("ada"), Receipt(1)], any_class=True)  # by an earlier process
     DurableEngine(":memory:", entities=[Door])
     assert values.load(stored) == [Opened("ada"), Receipt(1)]
+
+
+def test_the_classes_of_unhinted_replies_and_of_the_results_of_jobs_are_known():
+    quote, payment = make_dataclass("Quote", ["cents"]), make_dataclass("Payment", ["cents"])
+
+    def charge(cents):
+        return payment(cents)
+
+    charge.__annotations__["return"] = payment
+    charging = flow(charge)
+
+    class Order(Entity[Balance]):
+        def receive(self, message, sender):
+            self.submit(charging, 1, notify=True)
+            return quote(1)
+
+    stored = values.dump([quote(1), payment(1)], any_class=True)  # by other processes
+    DurableEngine(":memory:", entities=[Order])
+    assert values.load(stored) == [quote(1), payment(1)]
+
+
+@simulated
+async def test_a_handler_may_send_what_the_hints_of_an_entity_on_another_host_name(world):
+    @dataclass
+    class Reserve:
+        count: int
+
+    class Stock(Entity[Balance]):
+        def receive(self, message: Reserve, sender):
+            return message.count
+
+    await world.start(entities=[Account])
+    send = action(lambda self: self.send(Stock.ref("tea"), Reserve(1)) or "sent")
+    assert await world.client.ref(Account, "ada").ask(send) == "sent"

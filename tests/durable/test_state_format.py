@@ -118,6 +118,8 @@ VALUES = [
     (Counter[str], Counter("aab")),
     (OrderedDict[str, int], OrderedDict(b=1, a=2)),
     (defaultdict[str, list[int]], defaultdict(list, a=[1])),
+    (dict[str, list[Cat]], defaultdict(list, a=[Cat("a")])),
+    (dict[str, int], Counter("aab")),
 ]
 
 
@@ -131,6 +133,22 @@ def test_a_value_survives_its_own_code_older_code_a_wider_hint_and_an_upgrade(hi
         found = read(reader, data).value
         assert (found, type(found)) == (value, type(value))
     assert list(plain_state(data)) == ["n", "value"]
+
+
+@pytest.mark.parametrize(("hint", "value"), VALUES, ids=lambda each: repr(each)[:20])
+def test_a_value_keeps_its_classes_if_an_upgrade_renames_its_field(hint, value):
+    holding(Cat)  # allows it where the hint is Any
+    renamed = kind(make_dataclass("State", [("new", hint, None)]), lambda s: {"new": s["value"]})
+    found = read(renamed, stored(holding(hint), value=value)).new
+    assert (found, type(found)) == (value, type(value))
+
+
+def test_a_replaced_class_is_not_taken_for_another_one_with_the_same_fields():
+    pending, paid, settled = (make_dataclass(name, []) for name in ("Pending", "Paid", "Settled"))
+    old, new = holding(list[pending | paid]), holding(list[pending | settled])
+    assert read(new, stored(old, value=[pending()])).value == [pending()]
+    with pytest.raises(StateUnreadable, match="Pending and Settled have the same fields"):
+        read(new, stored(old, value=[paid()]))
 
 
 def test_the_stored_format_does_not_change():
@@ -203,6 +221,20 @@ def test_post_init_derives_attributes_from_stored_fields_but_cannot_change_those
     own = kind(Derived)
     found = read(own, stored(own, items=[1, 2], pet=Cat("a")))
     assert vars(found) == {"items": [1, 2], "pet": Cat("a"), "total": 3}
+
+
+def test_post_init_cannot_replace_the_items_of_a_stored_container():
+    @dataclass
+    class Prices:
+        cents: dict[str, int] = field(default_factory=dict)
+        queue: list[int] = field(default_factory=list)
+
+        def __post_init__(self):
+            self.cents.update({name: 100 * price for name, price in self.cents.items()})
+            self.queue.sort()
+
+    own, fields = kind(Prices), {"cents": {"tea": 2}, "queue": [3, 1]}
+    assert vars(read(own, stored(own, **fields))) == fields
 
 
 @pydantic.dataclasses.dataclass(frozen=True, slots=True)

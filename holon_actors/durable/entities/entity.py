@@ -77,7 +77,8 @@ class Entity(Generic[S]):
         """Return the reference to the entity with a key of 1 to 512 characters. You can ask it in a
         handler, in a job and in a flow on a server with a store. Elsewhere use `engine.ref`.
         """
-        return bound_ref(cls._entity_name, key, current_engine.get())
+        engine = current_engine.get()
+        return bound_ref(cls._entity_name, key, None) if engine is None else engine.ref(cls, key)
 
     # --- to override ---
 
@@ -112,6 +113,8 @@ class Entity(Generic[S]):
         letter.
         """
         require("send(ref)", ref, isinstance(ref, EntityRef), "a reference to an entity")
+        check_id("send(ref.type)", ref.type)
+        check_id("send(ref.key)", ref.key)
         self._turn("send").send(ref._name, message)
 
     def remind(

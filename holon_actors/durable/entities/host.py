@@ -17,7 +17,14 @@ from holon_actors.durable.entities import placement
 from holon_actors.durable.entities.activation import Activation, EntityActor
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.ledger import Ledger
-from holon_actors.durable.entities.messages import MOVED, Activate, AskEntity, Reply, failed
+from holon_actors.durable.entities.messages import (
+    MOVED,
+    Activate,
+    AskEntity,
+    Escaped,
+    Reply,
+    failed,
+)
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.entities.polling import EntityPoller
 from holon_actors.durable.entities.reads import SharedReads
@@ -41,6 +48,7 @@ _TICK_S = 0.21
 _HANDOVERS = 10  # in a tick, so at most 50 in any second
 _EXAMINED = 1_000  # activations in a tick
 _UNREADABLE_REMEMBERED = 10_000
+_DRAIN_ROUNDS = 8  # in which `stopped` hooks may activate entities again
 _FIRST_ASK_S = 1.0  # in which the caller who has had an entity activated sends its ask
 
 _log = logging.getLogger("holon_actors.durable")
@@ -67,6 +75,9 @@ class EntityGateway(Actor):
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Activate an entity, or pass an ask to its activation."""
+        if isinstance(message, Escaped):
+            with suppress(UnicodeError):
+                message = message.original()
         if not isinstance(message, AskEntity | Activate):
             self.unhandled(message)
             return
@@ -98,6 +109,7 @@ class EntityHost:
         self.dead_letters: Counter[str] = Counter()
         self.is_draining = False
         self.poller = EntityPoller(self)
+        self._drain_rounds = 0
         self._polling = Duty("entities", self.poller.poll)
         self.duties = [
             self._polling,
@@ -380,6 +392,17 @@ class EntityHost:
         able = {name for host in others if not host.is_draining for name in host.versions}
         return able.issuperset(self.types)
 
+    def is_stopping(self, name: Name | None) -> bool:
+        """Return whether an entity is in the `stopped` hook of its passivation."""
+        found = None if name is None else self.find(name)
+        return found is not None and found.is_closing and found.turns.is_stopping
+
+    def refuses_asks_of(self, name: Name | None) -> bool:
+        """Return True for a `stopped` hook late in a drain. Hooks that ask each other would go on
+        activating each other's entities.
+        """
+        return self._drain_rounds > _DRAIN_ROUNDS and self.is_stopping(name)
+
     async def drain(self, timeout_s: float | None) -> None:
         """Release each entity when its turns in flight have finished."""
         self.is_draining = True
@@ -389,6 +412,7 @@ class EntityHost:
             async with asyncio.timeout(None if timeout_s is None else max(timeout_s, POLL_S)):
                 while self.active_count or self._activating:
                     everyone = [each for of in self.active.values() for each in of.values()]
+                    self._drain_rounds += bool(everyone)
                     for activation in everyone:
                         activation.passivate()
                     for activation in everyone:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
 from holon_actors.actors import Request, message, register_message
 from holon_actors.durable.stored_errors import dump_error
 
-__all__ = ["MOVED", "Activate", "AskEntity", "Reply", "failed"]
+__all__ = ["MOVED", "Activate", "AskEntity", "Escaped", "Reply", "failed", "sendable"]
+
+_ANY_TEXT = "surrogatepass"
 
 
 @dataclass(slots=True)
@@ -56,3 +59,43 @@ class AskEntity(Request[Reply]):
 # Each ask makes one of both, and a frozen `@message` takes several times as long to make.
 register_message(Reply, name="holon.entities.Reply")
 register_message(AskEntity, name="holon.entities.Ask")
+
+
+@message(name="holon.entities.Escaped")
+class Escaped(Request[Reply]):
+    """A request whose key or id has a lone surrogate, which a link does not take. Its texts have a
+    character for each of their bytes.
+    """
+
+    request: Activate | AskEntity
+
+    def original(self) -> Activate | AskEntity:
+        """Return the request as it was. Raises `UnicodeError`."""
+        return _converted(self.request, lambda t: t.encode("latin-1").decode(errors=_ANY_TEXT))
+
+
+def sendable(request: Activate | AskEntity) -> Activate | AskEntity | Escaped:
+    """Return a request in a form that can be sent to another process."""
+    texts = [request.type, request.key]
+    if isinstance(request, AskEntity):
+        texts += request.id or "", request.job or "", *(request.sender or ())
+    try:
+        "".join(texts).encode()
+    except UnicodeEncodeError:
+        return Escaped(_converted(request, lambda t: t.encode(errors=_ANY_TEXT).decode("latin-1")))
+    return request
+
+
+def _converted(
+    request: Activate | AskEntity, convert: Callable[[str], str]
+) -> Activate | AskEntity:
+    if isinstance(request, Activate):
+        return Activate(convert(request.type), convert(request.key))
+    return replace(
+        request,
+        type=convert(request.type),
+        key=convert(request.key),
+        id=request.id and convert(request.id),
+        job=request.job and convert(request.job),
+        sender=request.sender and (convert(request.sender[0]), convert(request.sender[1])),
+    )

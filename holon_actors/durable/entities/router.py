@@ -25,13 +25,20 @@ from holon_actors.actors import (
 )
 from holon_actors.durable import values
 from holon_actors.durable.digests import value_digest
-from holon_actors.durable.entities.activation import reused
+from holon_actors.durable.entities.activation import Activation, reused
 from holon_actors.durable.entities.effects import current_turn
-from holon_actors.durable.entities.messages import MOVED, Activate, AskEntity, Reply
+from holon_actors.durable.entities.messages import (
+    MOVED,
+    Activate,
+    AskEntity,
+    Reply,
+    failed,
+    sendable,
+)
 from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.refs import load_with_refs
 from holon_actors.durable.entities.sends import RecentSends
-from holon_actors.durable.entities.waits import Deadlines, RemoteCalls
+from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.link import POLL_S, StoreLink
 from holon_actors.durable.rows import entity_layouts, keys
@@ -99,6 +106,7 @@ class Router:
         self._routes: dict[Name, _Route] = {}
         self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set at its end
         self._deadlines, self._remote_calls = Deadlines(link), RemoteCalls(link)
+        self._closing_waits = ClosingWaits()
         self._own_system: ActorSystem | None = None
         self._system_task: asyncio.Task[None] | None = None
 
@@ -158,6 +166,8 @@ class Router:
     async def _deliver(self, search: _Search) -> Reply:
         """Make attempts until one has a reply."""
         name, tries = search.name, 0
+        if self.host is not None and self.host.refuses_asks_of(_asking_entity()):
+            return _deadlock_of_hooks(name)
         if (lookup := self._lookups.get(name)) is not None:
             await lookup.wait()  # its result is likely to serve this ask too
         while True:
@@ -166,8 +176,8 @@ class Router:
                 if reply.status != "moved":
                     return reply
                 self._routes.pop(name, None)
-                if local.is_closing:
-                    await asyncio.shield(local.closed)
+                if local.is_closing and not await self._wait_closed(local):
+                    return _deadlock_of_hooks(name)
                 continue
             found = self._routes.get(name) or await self._look_up(search)
             if isinstance(found, _Route):
@@ -179,6 +189,14 @@ class Router:
             if tries:
                 await asyncio.sleep(backoff_s(tries, 0.005, POLL_S, "exponential"))
             tries += 1
+
+    async def _wait_closed(self, local: Activation) -> bool:
+        """Wait for the end of an activation. Returns False if that waits for the caller."""
+        if (asking := _asking_entity()) is None:
+            await asyncio.shield(local.closed)
+            return True
+        is_stopping = local.host.is_stopping
+        return await self._closing_waits.wait(asking, local.name, local.closed, is_stopping)
 
     def _next_attempt(self, search: _Search, activation: int) -> AskEntity:
         last = search.last
@@ -359,7 +377,9 @@ class Router:
         """See `EntityRef.history`."""
         prefix, newest = name.history, None
         while newest is None or after < newest:
-            page = Range(prefix + keys.number(after + 1), keys.after(prefix), _HISTORY_PAGE)
+            page = Range(
+                prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), _HISTORY_PAGE
+            )
             last = keys.under(prefix, 1)._replace(reverse=True)
             async with self.link.time_limit():
                 rows, ends = (await self.link.read([page, last])).rows
@@ -374,11 +394,17 @@ class Router:
 
 async def _response(host: ActorRef[Any], request: Activate | AskEntity) -> Reply | NodeUnreachable:
     try:
-        return await host.ask(request, float("inf"))
+        return await host.ask(sendable(request), float("inf"))
     except NodeUnreachable as error:
         return error
     except (ActorStopped, MailboxFull):  # of the link; that of an entity is in a `Reply`
         return MOVED
+
+
+def _deadlock_of_hooks(asked: Name) -> Reply:
+    error = AskDeadlock(asked, "from stopped()")
+    error.args = (f"stopped() cannot ask {asked}: their asks form a cycle during a passivation",)
+    return failed(error)
 
 
 def _asking_entity() -> Name | None:

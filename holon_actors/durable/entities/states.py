@@ -14,24 +14,28 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import re
-from collections.abc import Callable, Iterator
+from collections import Counter, OrderedDict, defaultdict
+from collections.abc import Callable
 from contextlib import suppress
+from enum import Enum
 from functools import cache
-from types import CodeType, FunctionType, ModuleType, UnionType
+from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
 
 from holon_transports.codec.registry import hinted_classes
-from holon_transports.codec.stored import is_found_by_name, record_of
+from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError
 
 from holon_actors.durable import values
+from holon_actors.durable.code_names import names_in
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.durable.rows.layouts import pack, unpack
 from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
 from holon_actors.typed_values.hints import hints_of, resolved_hints
@@ -43,6 +47,7 @@ STATE_BYTES_MAX = 1024 * 1024
 # Modules and addresses in the text of a hint, which change without the hint changing.
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
+_DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
 Fields = dict[str, tuple[int, Any]]  # by name: the checksum and the stored value
@@ -91,6 +96,10 @@ class EntityType:
         self.needs = {hook: _needs(where, getattr(cls, hook)) for hook in ("started", "receive")}
         _check_call(f"{where}: __init__", "no arguments", self.cls)
         _check_call(f"{where}: receive", "(self, message, sender)", self.cls.receive, 3)
+        if self.version > 1:
+            _check_call(
+                f"{where}: the classmethod upgrade", "(cls, state, version)", cls.upgrade, 2
+            )
         allow_classes_of(cast("Any", cls))
 
     def new_state(self) -> Loaded:
@@ -160,9 +169,12 @@ class EntityType:
         return Loaded(state, fields)
 
     def _upgraded(self, entity: Name, fields: Fields, first: int) -> Fields:
-        """Run the upgrades. A field that they leave as it is keeps its classes."""
+        """Run the upgrades. A value that they leave as it is keeps its classes, also under
+        another name.
+        """
         state: Any = {name: _value(each[1], values.load_untyped) for name, each in fields.items()}
         before = {name: _stored(value) for name, value in state.items()}
+        given = dict(state)
         for version in range(first, self.version):
             try:
                 state = self.cls.upgrade(state, version)
@@ -172,13 +184,18 @@ class EntityType:
             if not (isinstance(state, dict) and all(type(name) is str for name in state)):
                 reason = f"its upgrade from version {version} returned {state!r:.40}, not a dict"
                 raise StateUnreadable(*entity, None, f"{reason} of fields")
-        after = {name: _stored(value, any_class=True) for name, value in state.items()}
-        return {
-            name: fields[name]
-            if type(new) is bytes and new == before.get(name)
-            else (_NO_HINT, new)
-            for name, new in after.items()
-        }
+        upgraded: Fields = {}
+        for name, value in state.items():
+            new = _stored(value, any_class=True)
+            upgraded[name] = _NO_HINT, new
+            if type(new) is not bytes:
+                continue
+            moved = [old for old in given.keys() - state.keys() if given[old] is value]
+            if new == before.get(name):
+                upgraded[name] = fields[name]
+            elif len(moved) == 1 and new == before[moved[0]]:
+                upgraded[name] = _NO_HINT, fields[moved[0]][1]
+        return upgraded
 
     def _field(
         self, entity: Name, name: str, checksum: int, stored: Any, *, is_upgraded: bool
@@ -195,7 +212,7 @@ class EntityType:
                     found == typed
                     or _lost(_value(stored, values.load_untyped), _plain(found)) is None
                 ):
-                    return found
+                    return _with_dict_classes(found, typed)
         except CodecError as error:  # a class is unknown here, or has changed
             failure = error
         try:
@@ -206,12 +223,15 @@ class EntityType:
             raise StateUnreadable(*entity, name, _reason_of(error)) from error
         if lost is not None:
             raise StateUnreadable(*entity, name + lost, "this code does not know the stored field")
+        if (alike := _guessed_classes(self._hints[name], found, stored)) is not None:
+            reason = failure or "a stored class does not fit the type hint"
+            raise StateUnreadable(*entity, name, f"{alike} have the same fields, and {reason}")
         if failure is not None and not is_upgraded:
             # The number of a removed member of an enum may be that of another one now.
             is_member = failure.reason.startswith("it has no member")
             if is_member or (is_same and _has_fewer_classes(found, stored)):
                 raise StateUnreadable(*entity, name, str(failure)) from failure
-        return found
+        return _with_dict_classes(found, plain)
 
     def _validated(self, name: str, value: Any) -> Any:
         if name not in self._checks:
@@ -252,6 +272,43 @@ def _has_fewer_classes(value: Any, stored: bytes) -> bool:
     return values.classes_defined(values.dump(value, any_class=True)) < values.classes_defined(
         stored
     )
+
+
+def _with_dict_classes(found: Any, stored: Any) -> Any:
+    """Return a validated value with the `defaultdict` objects and the like of the stored one, which
+    a hint `dict[...]` turns into dicts.
+    """
+    if type(found) is list and type(stored) is list and len(found) == len(stored):
+        return [*map(_with_dict_classes, found, stored)]
+    if type(found) not in _DICTS or type(stored) not in _DICTS:
+        return found
+    items = {key: _with_dict_classes(item, stored.get(key)) for key, item in found.items()}
+    kept = (stored if type(found) is dict else found).copy()
+    kept.clear()
+    for key, item in items.items():  # the `update` of a `Counter` would add
+        kept[key] = item
+    return kept
+
+
+def _guessed_classes(hint: Any, found: Any, stored: Any) -> str | None:
+    """Return the names of two classes of a union that have the same fields, if `found` has one of
+    them. It was validated without its stored classes, so that one may be the wrong one.
+    """
+    if type(stored) is not bytes or not values.classes_defined(stored):
+        return None
+    data, classes = values.dump(found, any_class=True), hinted_classes([hint])
+    pending = [hint, *(each for cls in classes for each in _field_hints(cls).values())]
+    for each in pending:
+        pending += get_args(each)
+        by_fields: dict[frozenset[tuple[str, str]], type] = {}
+        for cls in get_args(each) if get_origin(each) in (Union, UnionType) else ():
+            if cls not in classes or issubclass(cls, Enum):
+                continue
+            fields = frozenset((name, _text_of(h)) for name, h in _field_hints(cls).items())
+            first = by_fields.setdefault(fields, cls)
+            if first is not cls and any(stored_name(c).encode() in data for c in (first, cls)):
+                return f"{first.__name__} and {cls.__name__}"
+    return None
 
 
 def _lost(stored: Any, kept: Any) -> str | None:
@@ -370,48 +427,44 @@ def _needs(where: str, hook: Callable[..., Any]) -> dict[str, Resource[Any]]:
 
 @cache
 def allow_classes_of(cls: Any) -> None:
-    """Allow the classes that the state of an entity and the hints of its `receive` name, the
-    replies to its messages, and its events.
+    """Allow the classes that the state of an entity and the hints of its `receive` name, and
+    those of its replies, its events and the results of its jobs.
 
-    The last two are taken from its code, and not from the values that occur, so that a process
-    which has just started can read all that an earlier one has stored.
+    These are taken from its code, and not from the values that occur, so that a process which has
+    just started can read all that an earlier one has stored.
     """
     needed = needs_of(cls.receive)
     hints = [hint for name, hint in hints_of(cls.receive).items() if name not in needed]
     for hint in (cls._state_class, *hints):
         values.allow_type(hint)
-    names, classes = _named_in(cls)
+    classes, flows = _named_in(cls)
     for each in (*hinted_classes(hints), *classes):
         allow_reply(each)
-    for each in classes if "emit" in names else ():
+    for each in classes:
         values.allow_type(each)
+    for flow in flows:
+        values.allow_flow(flow)
 
 
-def _named_in(cls: type) -> tuple[set[str], list[Any]]:
-    """Return the names and the classes that the methods of an entity use, also through the
+def _named_in(cls: type) -> tuple[list[Any], list[Flow[Any, Any]]]:
+    """Return the classes and the flows that the methods of an entity use, also through the
     functions of their modules.
     """
     own = [base for base in cls.__mro__ if base not in Entity.__mro__]
     modules = {base.__module__ for base in own}
     pending = [getattr(each, "__func__", each) for base in own for each in vars(base).values()]
-    names, found = set[str](), dict[Any, None]()
+    found, flows = dict[Any, None](), list[Flow[Any, Any]]()
     for each in pending:
         if issubclass(type(each), type):  # `isinstance` would load a lazy proxy
             found[each] = None
+        elif issubclass(type(each), Flow):
+            flows.append(each)
         elif type(each) is FunctionType and each.__module__ in modules and each not in found:
-            found[each], used = None, [*_names_in(each.__code__)]
-            names.update(used)
+            found[each], used = None, [*names_in(each.__code__)]
             reached = [each.__globals__.get(name) for name in used]
             for cell in each.__closure__ or ():
                 with suppress(ValueError):  # it is empty
                     reached.append(cell.cell_contents)
             imported = [vars(module) for module in reached if type(module) is ModuleType]
             pending += [*reached, *(module.get(name) for module in imported for name in used)]
-    return names, [each for each in found if isinstance(each, type)]
-
-
-def _names_in(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _names_in(constant)
+    return [each for each in found if isinstance(each, type)], flows

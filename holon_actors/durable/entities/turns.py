@@ -56,6 +56,7 @@ class Turns:
         durable: Callable[[], Awaitable[bool]],
     ) -> None:
         self.is_async = iscoroutinefunction(kind.cls.receive)
+        self.is_stopping = False  # in `stopped`
         self.state = kind.dump(*loaded)  # after the last turn that succeeded
         self._host, self._kind, self._name, self._durable = host, kind, name, durable
         self._loaded: Loaded | None = loaded
@@ -92,7 +93,7 @@ class Turns:
         self._instance = self._deleted = None
         if instance is None:
             return
-        limit = asyncio.timeout(_STOPPED_S)
+        limit, self.is_stopping = asyncio.timeout(_STOPPED_S), True
         try:
             async with limit:
                 await self._hook(instance, "stopped", {})
@@ -102,6 +103,8 @@ class Turns:
                 _log.warning("%s: stopped() is cancelled after %g s", self._name, _STOPPED_S)
             else:
                 _log.error("%s: stopped() has failed", self._name, exc_info=failure)
+        finally:
+            self.is_stopping = False
 
     async def _hook(self, instance: Entity[Any], hook: str, resources: dict[str, Any]) -> None:
         if getattr(type(instance), hook) is getattr(Entity, hook):

@@ -1,9 +1,9 @@
-"""Ends the waits of asks, with one timer for all of them instead of one for each."""
+"""Ends the waits of asks: at their deadlines, when a host is lost, and in a deadlock."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from math import inf
 from typing import TypeVar
 
@@ -11,9 +11,10 @@ from holon_actors.durable.entities.messages import MOVED, Reply
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.link import POLL_S, StoreLink
 from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.durable.rows.layouts import Lease
 
-__all__ = ["Deadlines", "RemoteCalls"]
+__all__ = ["ClosingWaits", "Deadlines", "RemoteCalls"]
 
 T = TypeVar("T")
 
@@ -60,6 +61,54 @@ class Deadlines:
             elif not reply.done():
                 reply.set_exception(TimeoutError())
         self._set_timer(max(first, now + _PRECISION_S))
+
+
+class ClosingWaits:
+    """The asks of entities that wait until another entity of their host is passivated."""
+
+    def __init__(self) -> None:
+        # By asking entity: for each of its asks, what ends the wait, and for whom it waits.
+        self._waits: dict[Name, dict[asyncio.Future[None], Name]] = {}
+
+    async def wait(
+        self,
+        asking: Name,
+        asked: Name,
+        closed: asyncio.Future[None],
+        is_stopping: Callable[[Name], bool],
+    ) -> bool:
+        """Wait for `closed`. If entities wait for each other, it returns False early in one of them
+        that is in its `stopped` hook.
+        """
+        given_up: asyncio.Future[None] = closed.get_loop().create_future()
+        own = self._waits.setdefault(asking, {})
+        own[given_up] = asked
+        try:
+            for entity, wait in self._cycle(asking):
+                if is_stopping(entity):
+                    wait.set_result(None)
+                    break
+            await asyncio.wait([closed, given_up], return_when=asyncio.FIRST_COMPLETED)
+            return closed.done()
+        finally:
+            del own[given_up]
+            if not own:
+                del self._waits[asking]
+
+    def _cycle(self, first: Name) -> list[tuple[Name, asyncio.Future[None]]]:
+        """Return waits that lead from an entity back to it, each with the entity that waits."""
+        paths: dict[Name, list[tuple[Name, asyncio.Future[None]]]] = {first: []}
+        pending = [first]
+        for entity in pending:
+            for wait, asked in self._waits.get(entity, {}).items():
+                if wait.done():
+                    continue
+                if asked == first:
+                    return [*paths[entity], (entity, wait)]
+                if asked not in paths:
+                    paths[asked] = [*paths[entity], (entity, wait)]
+                    pending.append(asked)
+        return []
 
 
 class RemoteCalls:

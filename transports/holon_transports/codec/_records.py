@@ -14,6 +14,7 @@ import inspect
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import lru_cache
+from operator import is_
 from typing import Any
 
 from holon_transports.codec._checks import LEAVES, check_of
@@ -152,7 +153,7 @@ class _Dataclass(Record):
             made = self._with_defaults(values)
         hidden = {n: item for n, item in notes.get(_HIDDEN, {}).items() if n in self._hidden}
         for name, item in (values | hidden).items():
-            has_changed = name in before and len(before[name]) != len(item)
+            has_changed = name in before and not _has_same_items(before[name], item)
             object.__setattr__(made, name, before[name] if has_changed else item)
         return made
 
@@ -162,6 +163,14 @@ class _Dataclass(Record):
             if field.name not in values and (default := _default_of(field)) is not None:
                 object.__setattr__(made, field.name, default())
         return made
+
+
+def _has_same_items(before: Any, after: Any) -> bool:
+    if type(before) is set:
+        return bool(before == after)
+    if len(before) != len(after) or not all(map(is_, before, after)):
+        return False
+    return type(before) is list or all(map(is_, before.values(), after.values()))
 
 
 def _default_of(field: dataclasses.Field[Any]) -> Callable[[], Any] | None:
