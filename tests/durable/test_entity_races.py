@@ -33,6 +33,34 @@ async def test_messages_that_were_stored_without_a_host_come_before_the_first_as
     assert await (await host_of(world)).ref(Account, "ada").ask(Deposit(0)) == 200
 
 
+class Importer(Account):
+    async def receive(self, message, sender):
+        await asyncio.sleep(message.amount)
+        return super().receive(message, sender)
+
+
+@pytest.mark.parametrize("is_active", [True, False])
+@simulated
+async def test_slow_stored_messages_hold_up_neither_an_ask_nor_a_shutdown(world, is_active):
+    importer = DurableEngine(world.sim.store()).ref(Importer, "ada")
+    sends = [world.client.ref(Importer, "ada").send(Deposit(1)) for _ in range(24)]
+    if not is_active:
+        await asyncio.gather(*sends)
+    engine = await host_of(world, Importer)
+    if is_active:
+        await importer.ask(Deposit(0))
+        await asyncio.gather(*sends)
+    await asyncio.sleep(1)
+    assert await importer.ask(Deposit(0), timeout=3 if is_active else 12) < 20
+    for _ in range(2):
+        began = world.sim.time()
+        await engine.shutdown()
+        assert world.sim.time() - began < 2.5
+        engine = await host_of(world, Importer)
+        await asyncio.sleep(1)
+    assert await world.client.ref(Importer, "ada").ask(Deposit(0), timeout=70) == 24
+
+
 @simulated
 async def test_an_ask_follows_the_sends_of_its_task_through_another_engine(world):
     account = (await host_of(world)).ref(Account, "ada")

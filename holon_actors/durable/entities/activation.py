@@ -95,9 +95,14 @@ class Activation:
         self._committed_ids: deque[tuple[int, bytes]] = deque()
 
     @property
+    def has_asks(self) -> bool:
+        """True while an ask waits for its reply."""
+        return bool(self._asks)
+
+    @property
     def is_busy(self) -> bool:
         """True while something waits for the entity."""
-        return bool(self._asks) or self.inbox.is_busy
+        return self.has_asks or self.inbox.is_busy
 
     @property
     def is_used(self) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.message import DeadLetterSuppression
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 __all__ = ["Inbox", "LookAtInbox", "message_of"]
 
 _PAGE = 64  # after so many turns, asks get theirs
+_PAGE_S = 1.0  # or after this time
+_BACKLOG_S = 10.0  # for which the messages that an activation finds come before all asks
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -51,7 +54,7 @@ class Inbox:
         self._has_backlog = False
 
     def signal_backlog(self) -> None:
-        """Have the messages that were stored before the activation handled before any ask."""
+        """Have the messages that were stored before the activation handled before asks."""
         self._has_backlog = True
         self.signal()
 
@@ -67,23 +70,31 @@ class Inbox:
         """Handle one page, and come back for the next one behind the asks that wait."""
         if self._has_backlog:
             self._has_backlog = False
-            has_more = await self.handle_all()
+            until = self._activation.host.link.local_time() + _BACKLOG_S
+            has_more = await self.handle_all(until)
         else:
             has_more, _ = await self._handle_page()
         self.is_busy = False
         if has_more or self._signals:
             self.signal()
 
-    async def handle_all(self) -> bool:
+    async def handle_all(self, until: float = inf) -> bool:
         """Handle the messages that are stored now, unless one fails and waits for its retry.
         Returns whether there may be later ones.
+
+        It ends early at the local time `until`, and if the entity is to be released and no ask
+        waits.
         """
+        activation = self._activation
         began: float | None = None
         while True:
             has_more, (now, reached) = await self._handle_page()
             began = began or now
             if not has_more or reached > began + 1.0:  # times of senders may be a little ahead
                 return has_more
+            is_awaited = activation.has_asks or not activation.is_closing
+            if not is_awaited or activation.host.link.local_time() >= until:
+                return True
 
     async def _handle_page(self) -> tuple[bool, tuple[float, float]]:
         """Returns whether there may be more, the store's time, and that of the last message."""
@@ -102,11 +113,13 @@ class Inbox:
             return False, (now, reached)
         first = [row for rows in failed for row in rows]
         rows = deque([*first, *(row for row in page if row not in first)])
-        has_more = True
+        has_more, until = True, host.link.local_time() + _PAGE_S
         for _ in range(_PAGE):
             due = self._next(rows, now)
             if due is None:
                 has_more = len(page) == _PAGE and ledger.head.failure is None
+                break
+            if reached and host.link.local_time() >= until:
                 break
             if not await activation.ready_for_turn():
                 return False, (now, reached)
