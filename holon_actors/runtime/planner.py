@@ -46,6 +46,10 @@ class Job(Limited, Protocol):
     nested: bool  # submitted by a job that waits for it: it needs its own lease
     is_quick: bool  # it runs in a thread, and the last runs of its flow took next to no time
 
+    def done(self) -> bool:
+        """Return whether its caller has the outcome."""
+        ...
+
 
 J = TypeVar("J", bound=Job)
 
@@ -98,8 +102,14 @@ class Planner(Generic[J]):
         # Jobs behind another job of their slice have left the queue, but are still waiting. Jobs
         # that fit into free slots are in the queue only until the next plan.
         waiting += sum(len(lease.jobs) - (lease.owner is None) for lease in leases if lease.jobs)
-        would_wait = waiting >= leases.free or (limits is not None and self.gates.is_full(limits))
-        if would_wait and max(waiting - leases.free, 0) + elsewhere >= self._queue_size:
+        # A caller gets its outcome just before the slot and the permits are freed, and may submit
+        # again in between.
+        ending = [lease for lease in leases if _is_ending(lease)]
+        unparked = min(sum(bool(lease.permits) for lease in ending), self.gates.parked)
+        free = leases.free + len(ending)
+        waiting, elsewhere = waiting + unparked, elsewhere - unparked
+        would_wait = waiting >= free or (limits is not None and self.gates.is_full(limits))
+        if would_wait and max(waiting - free, 0) + elsewhere >= self._queue_size:
             bucket = self._bucket
             raise EngineOverloaded(
                 self._queue_size,
@@ -244,6 +254,12 @@ class Planner(Generic[J]):
             self._slice_limit[isolation] = 1
         elif took_s <= SLICE_S / 2:
             self._slice_limit[isolation] = min(limit * 2, _SLICE_MAX)
+
+
+def _is_ending(lease: SlotLease[J]) -> bool:
+    """Return whether the job of a lease is over, with all its threads and processes."""
+    owner = lease.owner
+    return owner is not None and owner.done() and lease.state == "running" and not lease.hops
 
 
 class Pace:

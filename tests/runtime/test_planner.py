@@ -10,7 +10,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from holon_actors.flows.stages import Limit
 from holon_actors.runtime.errors import EngineOverloaded
+from holon_actors.runtime.gates import Limits, Permit
 from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.planner import SLICE_S, Pace, Planner
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
@@ -25,9 +27,13 @@ class Job:
     is_quick: bool = False
     rank: tuple[float, int] | None = None
     waiting: bool = False
-    limits: None = None
-    permits: tuple[()] = ()
+    limits: Limits | None = None
+    permits: tuple[Permit, ...] = ()
     parked: bool = False
+    is_done: bool = False
+
+    def done(self) -> bool:
+        return self.is_done
 
 
 def make(
@@ -64,6 +70,24 @@ def test_each_free_slot_gets_one_job_as_long_as_nothing_is_known_about_them() ->
     grants = planner.plan(0.0, False).grants
     assert [list(lease.jobs) for lease in grants] == [[jobs[0]], [jobs[1]]]
     assert planner.plan(0.0, False).grants == []
+
+
+@pytest.mark.parametrize("is_limited", [False, True])
+def test_a_job_that_is_over_makes_room_before_its_lease_is_finished(is_limited: bool) -> None:
+    planner = make(max_concurrency=4 if is_limited else 1, queue_size=1)
+    limits = Limits((Limit.of(1),), ()) if is_limited else None  # type: ignore[arg-type]
+    for _ in range(2):
+        planner.push(Job(limits=limits), 0, 0.0)
+    (lease,) = planner.plan(0.0, False).grants
+    lease.owner = lease.jobs.pop()
+    lease.owner.is_done, lease.state = True, "abandoned"  # its thread still runs
+    with pytest.raises(EngineOverloaded):
+        planner.check_room(0.0, limits)
+    lease.state = "running"
+    planner.check_room(0.0, limits)
+    planner.push(Job(limits=limits), 0, 0.0)
+    with pytest.raises(EngineOverloaded):
+        planner.check_room(0.0, limits)
 
 
 def test_short_jobs_come_in_slices_that_leave_a_share_to_every_free_slot() -> None:

@@ -12,6 +12,7 @@ import pytest
 from holon_actors.flows import Flow, flow
 from holon_actors.runtime import (
     Engine,
+    EngineOverloaded,
     ErrorRecovery,
     Execution,
     ExecutionTimeout,
@@ -316,3 +317,17 @@ async def test_many_slow_flows_in_a_row_leave_the_event_loop_its_turns(engine: E
     assert await execution == 2
     state.at_once_until = 0.0
     assert submit_now(engine, inline, 1).done()
+
+
+async def test_a_caller_at_the_limit_can_submit_again_as_soon_as_it_has_its_result() -> None:
+    go = asyncio.Event()
+    waits = flow(go.wait)
+    async with Engine(max_concurrency=1, queue_size=1) as engine:
+        await engine.execute(on_loop, 0)
+        first, _ = submit_now(engine, waits, None), engine.submit(on_loop, 0)
+        go.set()
+        await first
+        again = engine.submit(on_loop, 1)
+        with pytest.raises(EngineOverloaded):
+            engine.submit(on_loop, 2)
+        assert await again == 2
