@@ -23,7 +23,7 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._loaded_sources import namespace_of
 from holon_actors.flows.combinators import identity
 from holon_actors.flows.combinators.failure import ResultBody
-from holon_actors.flows.flow import AnyFlow, Flow
+from holon_actors.flows.flow import AnyFlow, Flow, goes_by_kind
 from holon_actors.flows.requirements import stages_of
 
 __all__ = ["Composition", "build", "composition_of"]
@@ -55,7 +55,7 @@ def composition_of(flow: AnyFlow) -> Composition | None:
     Raises:
         ConfigError: the composition contains code without a name, or is too large.
     """
-    if isinstance(flow.body, FunctionBody) or flow.meta.name != flow.body.kind:
+    if isinstance(flow.body, FunctionBody) or not goes_by_kind(flow):
         return None
     writer = _Writer(flow)
     writer.add(flow, flow.label, 1)
@@ -187,7 +187,7 @@ def _has_name(flow: AnyFlow) -> bool:
         return not is_local and name not in ("<lambda>", type(body.function).__name__)
     if body.kind == "on_error" and name == body.parts[0].flow.meta.name:
         return _has_name(body.parts[0].flow)  # it has taken over the name
-    return name != _kind_of(flow)
+    return name != _kind_of(flow) or flow._is_named_as_kind
 
 
 def _code_in(flow: AnyFlow) -> str | None:

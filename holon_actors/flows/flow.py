@@ -78,6 +78,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     given_meta: FlowMeta | None  # None if derived from the parts
     settings: Settings  # those that the user has given to this flow itself
     is_implicit = False  # a combinator has made it of a plain function
+    _is_named_as_kind = False  # the user has given it the name of its combinator, such as "pipe"
 
     def __init__(
         self, body: Body, meta: FlowMeta | None = None, settings: Settings | None = None
@@ -183,7 +184,10 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
             isolation = meta.isolation
         if "max_concurrency" in changes or "global_concurrency" in changes:
             limit = Limit.of_flow(meta)
-        return type(self)(self.body, meta, Settings(isolation, limit))
+        made = type(self)(self.body, meta, Settings(isolation, limit))
+        if meta.name == self.body.kind and ("name" in changes or self._is_named_as_kind):
+            made.__dict__["_is_named_as_kind"] = True
+        return made
 
     if TYPE_CHECKING:
 
@@ -231,7 +235,8 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         where = _importable_name(self)
         if where is not None:
             return importable, portable(*where)
-        return type(self), (self.body, self.given_meta, self.settings)
+        state = {"_is_named_as_kind": True} if self._is_named_as_kind else None
+        return type(self), (self.body, self.given_meta, self.settings), state
 
 
 class SyncFlow(Flow[In, Out]):
@@ -405,6 +410,11 @@ def build(body: Body, meta: FlowMeta | None = None, settings: Settings | None = 
     if isinstance(body, FunctionBody):
         return (AsyncFunction if body.is_async else SyncFunction)(body, meta, settings)
     return (AsyncFlow if body.is_async else SyncFlow)(body, meta, settings)
+
+
+def goes_by_kind(flow: AnyFlow) -> bool:
+    """Return True if a flow is called like its combinator only because it was given no name."""
+    return flow.meta.name == flow.body.kind and not flow._is_named_as_kind
 
 
 def _function_attributes(function: Callable[..., Any]) -> dict[str, Any]:

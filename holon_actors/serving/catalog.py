@@ -8,6 +8,7 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
+from holon_actors.flows.flow import goes_by_kind
 from holon_actors.runtime.streaming import is_generator
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
 from holon_actors.serving.hinted_classes import allow_hinted_classes
@@ -128,5 +129,5 @@ class Catalog:
 def _has_name(served: Flow[Any, Any]) -> bool:
     """Compositions and lambdas go by what they are, until they are given a name."""
     name, function = served.meta.name, getattr(served.body, "function", None)
-    is_kind = name == served.body.kind and name != getattr(function, "__name__", None)
+    is_kind = goes_by_kind(served) and name != getattr(function, "__name__", None)
     return not is_kind and name != "<lambda>"

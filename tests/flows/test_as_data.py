@@ -257,3 +257,9 @@ def test_sleeps_and_children_can_be_sent(when: Any) -> None:
 def test_a_composition_that_needs_a_store_is_not_sent(whole: AnyFlow) -> None:
     with pytest.raises(ConfigError, match="needs a store and not a coordinator"):
         composition_of(whole)
+
+
+def test_a_composition_that_was_named_like_its_combinator_is_called_by_that_name():
+    named = flow(inc | (lambda x: x), name="pipe")
+    assert composition_of(named) is None
+    assert composition_of(named.retry(1)).leaves == (named,)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import pickle
 import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
@@ -14,6 +15,7 @@ from pydantic import AfterValidator
 from pydantic_core import core_schema
 
 from holon_actors import ConfigError, Engine, flow, flows
+from holon_actors.flows.fingerprint import fingerprint_of
 from holon_actors.serving import (
     Answer,
     Call,
@@ -111,6 +113,17 @@ def test_a_flow_without_a_name_of_its_own_is_refused(unnamed: Any) -> None:
     with pytest.raises(NameNeeded, match=r'use flows=\{"name": ...\}'):
         Catalog([unnamed])
     assert Catalog({"named": unnamed}).names == ["named"]
+
+
+@pytest.mark.parametrize("unnamed", [add | add, flows.map(add), add.retry(1)])
+def test_a_composition_may_be_named_like_its_combinator(unnamed: Any) -> None:
+    name = unnamed.meta.name
+    named = flow(unnamed, name=name)
+    for each in (named, named.with_meta(version="2"), pickle.loads(pickle.dumps(named))):
+        assert Catalog([each]).names == [name]
+    assert fingerprint_of(named) == fingerprint_of(unnamed)
+    with pytest.raises(NameNeeded):
+        Catalog([flow(unnamed, version="2")])
 
 
 def test_versions_match_exactly_and_none_takes_the_last() -> None:
