@@ -41,6 +41,7 @@ class WorkerRequest(NamedTuple):
     origin: tuple[Any, ...] | None = None  # the fields of an `Origin`
     output: int = 0  # see `LogReceiver.direct_to`
     step: tuple[str, str | None] | None = None  # the fields of a `StepInfo`
+    is_served: bool = False  # the engine is that of a server; see `_worker_signals`
 
 
 CLOSE = WorkerRequest(0, None, None, None, None, None, 1, False, None, None, action="close")

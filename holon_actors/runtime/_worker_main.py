@@ -27,6 +27,7 @@ from holon_actors.interprocess.pinned_sources import pin_sources
 from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
 from holon_actors.interprocess.task_output import current_output
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest, pack, unpack
+from holon_actors.runtime._worker_signals import TermHandler, Terminated
 from holon_actors.util.interrupts import EXITS
 
 if TYPE_CHECKING:
@@ -48,15 +49,11 @@ class _CpuTimeUp(BaseException):
     """
 
 
-class _Terminated(SystemExit):
-    """Raised by SIGTERM in a process that may have resources, so that they are closed."""
-
-
 def main() -> None:
-    """Serve the engine at the other end of the socket whose descriptor is the first argument."""
-    descriptor, parent, log_descriptor = map(int, sys.argv[1:4])
+    """Serve an engine. The arguments are its process ID and the descriptors of three sockets."""
+    parent, descriptor, log_descriptor, notice = map(int, sys.argv[1:5])
     end_with_parent(parent, signal.SIGKILL)
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # the engine's process may ignore it
+    term = TermHandler(notice)
     with socket.socket(fileno=descriptor) as link:
         reader = FrameReader()
         hello: list[Any] = []
@@ -68,7 +65,7 @@ def main() -> None:
         sys.path[:], sources = pickle.loads(hello[0][0])  # noqa: S301  # see processes.py
         pin_sources(sources)
         _send(link, os.getpid())
-        _Worker(link, reader, LogSender(socket.socket(fileno=log_descriptor))).serve()
+        _Worker(link, reader, LogSender(socket.socket(fileno=log_descriptor)), term).serve()
 
 
 def _send(link: socket.socket, value: Any) -> None:
@@ -79,7 +76,10 @@ def _send(link: socket.socket, value: Any) -> None:
 class _Worker:
     """The main loop of a worker process, and the flows that it has received."""
 
-    def __init__(self, link: socket.socket, reader: FrameReader, logs: LogSender) -> None:
+    def __init__(
+        self, link: socket.socket, reader: FrameReader, logs: LogSender, term: TermHandler
+    ) -> None:
+        self._term = term
         self._link = link
         self._reader = reader
         self._logs = logs
@@ -94,14 +94,14 @@ class _Worker:
         try:
             with suppress(BrokenPipeError, ConnectionResetError):  # the engine was killed
                 self._serve()
-        except _Terminated:
+        except Terminated:
             self._close_resources()
             flush_output()
             signal.raise_signal(signal.SIGTERM)
         self._close_resources()
 
     def _close_resources(self) -> None:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        self._term.reset()
         if self._task is not None and self._task.cancel():  # it has resources of its own
             with suppress(BaseException):
                 self._finish(self._task)
@@ -121,6 +121,8 @@ class _Worker:
                 _send(self._link, tuple(reply))
 
     def _answer(self, request: WorkerRequest) -> WorkerReply:
+        if request.is_served:
+            self._term.ignore_others()
         if request.log_levels is not None:
             self._logs.adopt(Levels(*request.log_levels))
         if request.forget is not None:
@@ -136,12 +138,12 @@ class _Worker:
         try:
             flow = self._flow(request)
             value = unpack(request.value)
-        except _Terminated:
+        except Terminated:
             raise
         except BaseException as error:  # noqa: BLE001  # sent to the engine
             return _describe("unloadable", error)
         if resources.begin_request(request.overrides):
-            signal.signal(signal.SIGTERM, _on_term)
+            self._term.close_resources_first()
         before = len(resources)
         reply = self._reply_of(flow, value, request)
         if len(resources) > before:  # their memory does not count for later flows
@@ -155,7 +157,7 @@ class _Worker:
                 # In a copy, so that the next flow does not see the variables of this one.
                 context = contextvars.copy_context()
                 result = context.run(self._run, flow, value, request, spans)
-        except _Terminated:
+        except Terminated:
             raise
         except _CpuTimeUp as error:
             reply = _describe("cpu", error)
@@ -221,7 +223,7 @@ class _Worker:
         try:
             # By default a runner uses the context of the request for which it was made.
             return self._runner.run(wait(), context=contextvars.copy_context())
-        except _Terminated:
+        except Terminated:
             raise
         except EXITS:  # has stopped the loop: tasks of the flow may be left there
             self._close_resources()  # async ones belong to the loop
@@ -266,11 +268,6 @@ def _peak_bytes() -> int:
     except OSError:
         pass  # no /proc: the engine measures from outside
     return 0
-
-
-def _on_term(number: int, stack: Any) -> None:
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    raise _Terminated
 
 
 def _cpu_time_up(number: int, stack: Any) -> None:

@@ -16,6 +16,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from holon_transports import Buffer
@@ -42,11 +43,12 @@ _REAP_S = 0.001  # wait before the second check for the end of the process; doub
 _START_S = 60.0
 
 
-def _spawn(link: int, logs: int) -> subprocess.Popen[bytes]:
+def _spawn(*sockets: socket.socket) -> subprocess.Popen[bytes]:
+    descriptors = [each.fileno() for each in sockets]
     return subprocess.Popen(  # noqa: S603  # our own interpreter and program
-        [sys.executable, "-c", _BOOT, str(link), str(os.getpid()), str(logs), _ROOT],
+        [sys.executable, "-c", _BOOT, str(os.getpid()), *map(str, descriptors), _ROOT],
         stdin=subprocess.DEVNULL,
-        pass_fds=(link, logs),
+        pass_fds=descriptors,
         start_new_session=True,
     )
 
@@ -83,14 +85,15 @@ class WorkerProcess:
         self.flows = KnownFlows()
         self._logs = LogReceiver(loop)
         self._log_levels = LevelWatch()
-        with theirs:
-            ours.setblocking(False)
-            try:
-                self._process = _spawn(theirs.fileno(), self._logs.other_end.fileno())
-            except OSError:
-                self._logs.close()
-                ours.close()
-                raise
+        with theirs, ExitStack() as on_failure:
+            on_failure.callback(self._logs.close)
+            on_failure.enter_context(ours).setblocking(False)
+            # A byte on this socket tells the process that a SIGTERM is the engine's.
+            self._term_notice, their_notice = socket.socketpair()
+            on_failure.enter_context(self._term_notice)
+            with their_notice:
+                self._process = _spawn(theirs, self._logs.other_end, their_notice)
+            on_failure.pop_all()
         self.pid = self._process.pid
         loop.add_reader(ours, self._readable)
         # Processes that a flow has forked may keep the other end of the link open after the worker
@@ -167,6 +170,8 @@ class WorkerProcess:
     def terminate(self, grace_s: float) -> None:
         """End the process: TERM now, KILL after `grace_s` seconds."""
         if self.is_alive and self._kill_timer is None:
+            with suppress(OSError):  # the process has ended
+                self._term_notice.send(b"\0")
             self._signal(signal.SIGTERM)
             self._kill_timer = self._loop.call_later(grace_s, self.kill)
 
@@ -272,6 +277,7 @@ class WorkerProcess:
         self._loop.remove_reader(self._link)
         self._loop.remove_writer(self._link)
         self._link.close()
+        self._term_notice.close()
         self._end_watch.close()
         self._logs.close()
         self._log_levels.close()

@@ -237,6 +237,7 @@ class WorkerSlot:
             overrides=packed_overrides(),
             origin=_pack_origin(execution),
             step=_pack_step(execution),
+            is_served=self._engine_state.workload.calls.is_served,
             output=worker.direct_output_to(execution.context.get(current_output)),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)

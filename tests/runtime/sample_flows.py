@@ -278,3 +278,14 @@ def report(path: str, text: str) -> None:
     draft = Path(path + ".new")
     draft.write_text(text)
     draft.replace(path)
+
+
+@flow
+def terminate_self_and_child(_: Any) -> int:
+    """Send SIGTERM to this process and to a forked one, and return the exit code of that."""
+    signal.raise_signal(signal.SIGTERM)
+    child = os.fork()
+    if child == 0:
+        time.sleep(3600)
+    os.kill(child, signal.SIGTERM)
+    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import signal
 import threading
 from collections.abc import Awaitable, Callable
@@ -13,7 +14,7 @@ from typing import Any
 import psutil
 import pytest
 
-from holon_actors.flows import flow, load_flow
+from holon_actors.flows import flow, load_flow, needs
 from holon_actors.interprocess.processes import framed
 from holon_actors.runtime import (
     Engine,
@@ -26,9 +27,11 @@ from holon_actors.runtime import (
     UnpicklableResult,
     WorkerCrashed,
 )
+from holon_actors.serving import Catalog, FlowServer
 from tests.runtime import sample_flows
 from tests.runtime.patience import HOUR_S, LoopClock
 from tests.runtime.sample_flows import Custom, Point, add, echo, where
+from tests.runtime.sample_stages import journaled, pids_in
 from tests.support.soak import runs
 
 pytestmark = pytest.mark.system
@@ -115,6 +118,24 @@ async def test_a_worker_killed_by_a_signal_is_a_crash_that_names_it(number: sign
         assert caught.value.flow == "die_by"
         assert await one.execute(add, (1, 2)) == 3
         assert one.stats().worker_crashes == 1
+
+
+@pytest.mark.parametrize("has_resource", [False, True])
+async def test_the_worker_of_a_server_obeys_only_the_sigterm_of_its_engine(
+    has_resource: bool, note: str, read_note: ReadNote, tmp_path: Path, until: Until
+) -> None:
+    journal = str(tmp_path / "journal")
+    async with engine(kill_grace=HOUR_S) as one:
+        FlowServer(Catalog(), one, clock=float, rng=random.Random(0))
+        if has_resource:
+            model = journaled(journal)
+            await one.execute(flow(lambda _, *, model=needs(model): model))  # noqa: B008
+        assert await one.execute(sample_flows.terminate_self_and_child) == -signal.SIGTERM
+        sleeping = one.submit(sample_flows.sleep_forever, note)
+        pid = int(await read_note())
+        sleeping.cancel()
+        await until(lambda: not one.stats().worker_pids)
+    assert pids_in(journal, "close") == ([pid] if has_resource else [])
 
 
 async def test_a_worker_that_exits_is_a_crash_with_its_status() -> None:

@@ -1,0 +1,77 @@
+"""What a worker process does on SIGTERM.
+
+The engine sends the signal to stop a flow. But systemd, by default, sends it to all processes of a
+service at once. A server then lets its calls finish, so its worker processes react only to a
+SIGTERM that the engine has announced.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from typing import Any
+
+__all__ = ["TermHandler", "Terminated"]
+
+_TERM = {signal.SIGTERM}
+
+
+class Terminated(SystemExit):
+    """Raised by SIGTERM in a process that may have resources, so that they are closed."""
+
+
+class TermHandler:
+    """The SIGTERM handler of this process. The engine announces its signal on the descriptor
+    `notice`.
+    """
+
+    def __init__(self, notice: int) -> None:
+        os.set_blocking(notice, False)
+        self._notice = notice
+        self._is_served = self._has_resources = False
+        self.reset()  # the engine's process may ignore the signal
+        # A forked process must die of SIGTERM, as `multiprocessing` expects. Python would drop a
+        # signal that arrives before the handler is removed, so it is blocked until then.
+        os.register_at_fork(
+            before=lambda: signal.pthread_sigmask(signal.SIG_BLOCK, _TERM),
+            after_in_parent=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, _TERM),
+            after_in_child=self._leave_to_default,
+        )
+
+    def ignore_others(self) -> None:
+        """From now on, react only to the engine's signal."""
+        if not self._is_served:
+            self._is_served = True
+            signal.signal(signal.SIGTERM, self)
+
+    def close_resources_first(self) -> None:
+        """From now on, raise `Terminated` instead of ending the process at once."""
+        self._has_resources = True
+        signal.signal(signal.SIGTERM, self)
+
+    def reset(self) -> None:
+        """Let any SIGTERM end the process at once."""
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        self._is_served = False
+
+    def __call__(self, number: int, stack: Any) -> None:
+        if self._is_served and not self._is_announced():
+            return
+        self.reset()
+        if self._has_resources:
+            raise Terminated
+        signal.raise_signal(signal.SIGTERM)
+
+    def _is_announced(self) -> bool:
+        try:
+            os.read(self._notice, 1)
+        except BlockingIOError:
+            return False
+        except OSError:  # a flow has closed the descriptor
+            pass
+        return True
+
+    def _leave_to_default(self) -> None:
+        if signal.getsignal(signal.SIGTERM) is self:
+            self.reset()
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, _TERM)
