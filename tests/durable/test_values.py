@@ -21,7 +21,15 @@ import pyarrow as pa
 import pytest
 from dateutil import tz
 from holon_transports import CodecError
-from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, RootModel, create_model
+from pydantic import (
+    AfterValidator,
+    AwareDatetime,
+    BaseModel,
+    Field,
+    PrivateAttr,
+    RootModel,
+    create_model,
+)
 
 from holon_actors import flow
 from holon_actors.durable.values import (
@@ -527,3 +535,18 @@ def test_the_classes_of_a_file_are_the_same_however_it_is_run(tmp_path):
         )
         assert done.returncode == 0, done.stderr
     assert len(list(stored.iterdir())) == 5
+
+
+class Shipment(BaseModel):
+    sent_at: AwareDatetime = Field(alias="sentAt")  # a hint that is not the class of its values
+
+
+@flow
+def track(shipment: Shipment):
+    return shipment
+
+
+def test_a_model_with_aliases_is_valid_as_an_event_and_as_input_for_a_name():
+    shipment = Shipment(sentAt=dt.datetime(2026, 1, 1, tzinfo=dt.UTC))
+    assert load_as(dump([shipment], any_class=True), list[Shipment]) == [shipment]
+    assert track.apply(load_input(dump_input(shipment, validated=False), track)) == shipment

@@ -89,6 +89,10 @@ class Record:
         """Return a value with these fields, unchecked, and with defaults for the others."""
         return self._made(values, {}, False)
 
+    def for_validation(self, values: dict[str, Any]) -> dict[str, Any]:
+        """Return fields under the names by which pydantic validates them."""
+        return values
+
     def has_place_for(self, notes: dict[str, Any]) -> bool:
         """Return False if the notes have undeclared fields, and the class would drop them."""
         return _EXTRA not in notes or getattr(self.cls, "model_config", {}).get("extra") == "allow"
@@ -195,6 +199,15 @@ class _Model(Record):
         required = [name for name, info in fields.items() if info.is_required()]
         super().__init__(cls, fields, required, {n: info.annotation for n, info in fields.items()})
         self._excluded = [name for name, info in fields.items() if info.exclude is True]
+
+    def for_validation(self, values: dict[str, Any]) -> dict[str, Any]:
+        if self.cls.model_config.get("validate_by_alias") is False:
+            return values
+        aliases = {}
+        for name, info in self.cls.model_fields.items():
+            choices = getattr(info.validation_alias, "choices", [info.validation_alias])
+            aliases[name] = next((each for each in choices if isinstance(each, str)), name)
+        return {aliases.get(name, name): item for name, item in values.items()}
 
     def _notes(self, value: Any) -> dict[str, Any]:
         given = value.model_fields_set

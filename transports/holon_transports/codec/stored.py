@@ -421,6 +421,8 @@ class _LenientDecoder(_Decoder):
             kept = {name: values[name] for name in record.fields if name in values}
             with suppress(Exception):  # of the user's class
                 return record.restore(kept, notes, checked=self._classes == "checked")
+            if self._classes == "checked":
+                values = record.for_validation(values)
         return without_class(definition.kind, values, notes, for_display=self._classes == "text")
 
     def message(self, class_id: Any, fields: Any, left: int) -> Any:
