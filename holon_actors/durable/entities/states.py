@@ -18,7 +18,7 @@ from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
-from functools import cache
+from functools import cache, partial
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -61,14 +61,11 @@ class Loaded(NamedTuple):
 
 
 def plain_state(data: bytes) -> Any:
-    """Return a stored state as JSON data, without any of the user's classes. Raises
-    `CodecError`.
+    """Return a stored state as JSON data, without any of the user's classes. NaN and the
+    infinities stay. Raises `CodecError`.
     """
-    plain = {}
-    for name, (_, stored) in _fields_in(data).items():
-        is_float = type(stored) is float  # JSON has no NaN
-        plain[name] = _value(values.dump(stored) if is_float else stored, values.load_plain)
-    return plain
+    load = partial(values.load_plain, allow_nan=True)
+    return {name: _value(stored, load) for name, (_, stored) in _fields_in(data).items()}
 
 
 class EntityType:
