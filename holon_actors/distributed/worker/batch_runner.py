@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from traceback import format_exception_only
 from typing import Any
 
 from holon_transports import CodecError
@@ -21,7 +22,7 @@ from holon_actors.distributed.nested_jobs import Nesting, current_nesting
 from holon_actors.distributed.packed import Packed, pack, pack_parts, unpack
 from holon_actors.distributed.slices import join_neighbours, sliced
 from holon_actors.distributed.worker.task_log import TaskLog
-from holon_actors.flows import Flow
+from holon_actors.flows import Err, Flow
 from holon_actors.flows.inputs import parameters_of
 from holon_actors.flows.running import Origin
 from holon_actors.mesh.plain_results import without_classes
@@ -181,6 +182,7 @@ class BatchRunner:
         value = _plain(answer.value) if self._message.plain else answer.value
         match answer.code:
             case Code.OK if isinstance(value, Part):
+                self._log_failed_items(answer.value.results)
                 self._end_part(value)
             case Code.OK:
                 self._done_slice(value)
@@ -197,6 +199,20 @@ class BatchRunner:
             case _:
                 assert answer.error is not None
                 self._done(self._next, None, answer.error)
+
+    def _log_failed_items(self, results: list[Any]) -> None:
+        """Log the errors that a job gets as results, as the coordinator does not read those."""
+        kind = None if self._served is None else self._served.flow.body.kind
+        if kind not in ("keep_going", "result"):
+            return
+        for index, result in enumerate(results, self._next):
+            if isinstance(result, Err):
+                error = "".join(format_exception_only(result.error)).rstrip()
+            elif kind == "keep_going" and "value" not in result:
+                error = f"{result['type']}: {result['message']}"
+            else:
+                continue
+            self._log.add_error(f"item {index} failed: {error}")
 
     def _may_split(self) -> bool:
         """Return whether the tasks that ran together may run again, one at a time."""

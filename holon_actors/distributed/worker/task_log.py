@@ -62,6 +62,11 @@ class TaskLog:
             line = LogLine(record.created, record.levelname, record.name, text)
             self._update(lambda buffer: buffer.add(line))
 
+    def add_error(self, text: str) -> None:
+        """Keep a line about a task that has failed."""
+        line = LogLine(time.time(), "ERROR", _OWN, _shortened(text))
+        self._update(lambda buffer: buffer.add(line))
+
     def write(self, stream: str, writer: int, text: str | None) -> None:
         """Keep text that a thread has printed. None stands for a flush."""
         if text is not None:

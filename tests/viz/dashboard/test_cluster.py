@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -16,6 +17,7 @@ from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
 from holon_actors.distributed.coordinator import job_reports, stored_jobs
 from holon_actors.distributed.messages import OpenJob
 from holon_actors.errors import HolonError
+from holon_actors.flows.keep_going import keep_going
 from holon_actors.viz.dashboard import cluster_api
 from holon_actors.viz.dashboard.cluster_api import Cluster, code_differences
 from holon_actors.viz.dashboard.routes import Request
@@ -96,6 +98,19 @@ async def test_the_failed_item_of_a_map_is_kept_after_many_other_jobs(
     job = await cluster.job(Request({"id": failed["id"]}))
     assert (job["failed_task"], job["failed_worker"]) == (2, "ada")
     assert "return 1 / number" in job["traceback"]
+
+
+@pytest.mark.parametrize("tolerant", [keep_going(invert), invert.result()])
+async def test_the_log_of_a_job_that_continues_past_failed_items_names_them(
+    coordinator: Coordinator, cluster: Cluster, tolerant: Any
+) -> None:
+    assert len([each async for each in coordinator.map(tolerant, [1, 0, 2, 0])]) == 4
+    while not (jobs := (await ids(cluster, status="done"))[0]):
+        pass
+    log = (await cluster.job(Request({"id": jobs[0]})))["log"]
+    assert {line["text"].splitlines()[0] for line in log} == {
+        f"item {index} failed: ZeroDivisionError: division by zero" for index in (1, 3)
+    }
 
 
 async def test_a_worker_is_described(coordinator: Coordinator, cluster: Cluster) -> None:
