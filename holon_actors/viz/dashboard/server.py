@@ -6,7 +6,7 @@ import asyncio
 import json
 import os
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -41,6 +41,8 @@ _UNREAD_MAX = 20
 # Classes of actors whose messages have the inputs of flows and entities.
 _WITH_INPUTS = re.compile(r"holon_actors\.(?!actors\.)")
 _CONNECTIONS = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
+# Without the second header, nginx holds the events back until its buffer is full.
+_OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", **HEADERS}
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
@@ -67,7 +69,8 @@ class PageServer:
         application.router.add_get("/control", self._check_control)
         application.router.add_post("/control", self._control)
         routes = [route for api in self._apis for route in api.routes]
-        for route in (Route("facts", lambda _: self.facts.read()), *routes):
+        routes += [Route("facts", lambda _: self.facts.read()), Route("news", self._news_once)]
+        for route in routes:
             method = "POST" if route.control else "GET"
             application.router.add_route(method, f"/api/{route.name}", self._handler(route))
         return application
@@ -90,23 +93,23 @@ class PageServer:
 
         return respond
 
-    def _process(self, request: web.Request) -> tuple[str, Source]:
+    def _process(self, query: Mapping[str, str]) -> tuple[str, Source]:
         """Return the process that a request names, or the first. Raises `RequestRefused`."""
         sources = self._shown.sources
-        name = request.query.get("process") or next(iter(sources), "")
+        name = query.get("process") or next(iter(sources), "")
         if name not in sources:
             raise RequestRefused(f"there is no process {name!r}" if name else "there is no process")
         return name, sources[name]
 
-    async def _look(self, request: web.Request, feed: Feed) -> Look:
+    async def _look(self, query: Mapping[str, str], feed: Feed, *, log: bool = True) -> Look:
         try:
-            name, source = self._process(request)
+            name, source = self._process(query)
         except RequestRefused as error:
             return Look(error=str(error))
         if name not in self._watchers or self._watchers[name].source is not source:
             kept = {key: each for key, each in self._watchers.items() if key in self._shown.sources}
             self._watchers = kept | {name: Watcher(source, asyncio.get_running_loop().time)}
-        return await self._watchers[name].look(feed.cursor, parts=feed.wants_parts)
+        return await self._watchers[name].look(feed.cursor, parts=feed.wants_parts, log=log)
 
     def end(self) -> None:
         """End the streams, as the server would wait for them."""
@@ -118,12 +121,12 @@ class PageServer:
             return web.Response(status=503, text=f"{PAGES_MAX} pages are already open")
         cursor = request.headers.get("Last-Event-ID") or request.query_string.partition("&")[0]
         feed = Feed(Cursor.parse(cursor))
-        response = web.StreamResponse(headers={"Content-Type": "text/event-stream", **HEADERS})
+        response = web.StreamResponse(headers=_OF_STREAMS)
         self.open_pages += 1
         try:
             await response.prepare(request)
             while not self._ended.is_set():
-                news = feed.news(await self._look(request, feed))
+                news = feed.news(await self._look(request.query, feed))
                 await response.write(f"id: {feed.cursor}\ndata: {json.dumps(news)}\n\n".encode())
                 await self._pause(feed.pause_s)
         except ConnectionResetError:
@@ -131,6 +134,13 @@ class PageServer:
         finally:
             self.open_pages -= 1
         return response
+
+    async def _news_once(self, request: Request) -> dict[str, Any]:
+        """Return what has changed in a process of which a page shows only the alerts."""
+        feed = Feed(Cursor.parse(request.query.get("cursor", "")))
+        feed.wants_parts = True
+        news = feed.news(await self._look(request.query, feed, log=False))
+        return news | {"cursor": str(feed.cursor)}
 
     async def _pause(self, seconds: float) -> None:
         try:
@@ -173,7 +183,7 @@ class PageServer:
         400 or more as an error of the page.
         """
         try:
-            answer = await self._process(request)[1].ask(question)
+            answer = await self._process(request.query)[1].ask(question)
         except HolonError as error:
             return {"error": str(error)}
         return asdict(answer)
@@ -250,7 +260,7 @@ class Watcher:
         self.source = source
         self._parts = PartsReader(source, clock)
 
-    async def look(self, cursor: Cursor, *, parts: bool = True) -> Look:
+    async def look(self, cursor: Cursor, *, parts: bool = True, log: bool = True) -> Look:
         """Return what the system answers, or why it does not. Its parts take the longest; without
         them there is only its name.
         """
@@ -260,13 +270,12 @@ class Watcher:
             actors = found["actors"] = await ask(GetActorChanges(cursor.revision, cursor.table))
             cursor = cursor.at(actors.table)
             found["events"] = await ask(GetSystemEvents(cursor.event))
-            found["log"] = await ask(GetSystemLog(cursor.line))
+            if log:
+                found["log"] = await ask(GetSystemLog(cursor.line))
             if parts:
                 found["parts"] = await self._parts.read()
             else:
                 found["parts"] = {"system": await self._parts.read_system()}
-        except (
-            HolonError
-        ) as error:  # while the event loop is blocked, some are answered all the same
+        except HolonError as error:  # a blocked event loop still leaves some of the answers
             found["error"] = str(error)
         return Look(**found, blocked=self.source.blocked)

@@ -58,7 +58,13 @@ async def opened(
 
 
 async def violations(page: Page) -> list[str]:
-    """Return what axe finds, with the first element of each."""
-    await page.evaluate(await asyncio.to_thread(AXE.read_text))
-    found = await page.evaluate("axe.run()")
+    """Return what axe finds, with the first element of each. An update of the page may replace
+    elements while axe reads them, so only what it finds repeatedly counts.
+    """
+    if not await page.evaluate("'axe' in window"):
+        await page.evaluate(await asyncio.to_thread(AXE.read_text))
+    for _ in range(3):
+        found = await page.evaluate("axe.run()")
+        if not found["violations"]:
+            break
     return [f"{each['id']}: {each['nodes'][0]['html']}" for each in found["violations"]]

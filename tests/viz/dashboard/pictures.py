@@ -33,17 +33,17 @@ async def take_pictures(folder: Path, history_s: float = 60.0) -> list[Path]:
         requests = asyncio.create_task(send_requests(server.address, history_s / 2))
         try:
             await asyncio.sleep(history_s)
-            return await _pictures(dashboard.address, folder)
+            return await _pictures(dashboard.address, folder, requests)
         finally:
             requests.cancel()
             await asyncio.wait((requests,))
 
 
-async def _pictures(address: str, folder: Path) -> list[Path]:
+async def _pictures(address: str, folder: Path, requests: asyncio.Task[None]) -> list[Path]:
     paths = []
     async with opened(1280, 700) as page:
         await page.goto(address)
-        await page.locator(".flow-list .tag.bad").wait_for()
+        await page.locator(".flow-list .tag.bad").first.wait_for()
         await page.get_by_text("Flow checkout").wait_for()
         for name in ("dashboard", "dashboard-call"):
             for theme in THEMES:
@@ -51,6 +51,7 @@ async def _pictures(address: str, folder: Path) -> list[Path]:
                 paths.append(folder / f"{name}-{theme}.png")
                 await page.screenshot(path=paths[-1])
             if name == "dashboard":
+                requests.cancel()  # newer failures would replace the call before it is opened
                 await page.get_by_text("Flow checkout").click()
                 await page.click(".cause a")
                 await page.wait_for_selector(".waterfall")

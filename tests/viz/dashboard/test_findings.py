@@ -5,6 +5,7 @@ browser runs that code.
 from __future__ import annotations
 
 import os
+import traceback
 from typing import Any
 
 import pytest
@@ -33,6 +34,37 @@ async (cases) => {
 }
 """
 DURATIONS = 'async (times) => times.map((await import("/js/words.js")).duration)'
+ERRORS = 'async (texts) => texts.map((await import("/js/words.js")).errorIn)'
+RATES = 'async (rates) => rates.map((await import("/js/words.js")).rate)'
+# The alerts of the processes a (which is shown), b and c.
+OF_PROCESSES = """
+async ([common, unreachable]) => {
+  const { OtherProcesses } = await import("/js/other_processes.js");
+  const others = new OtherProcesses({ processes: ["a", "b", "c"], calls: { unreachable } });
+  const known = { actors: { rows: new Map() }, trouble: null, ...common };
+  others.known.set("b", { ...known, name: "b" });
+  others.known.set("c", { ...known, name: "c", trouble: { kind: "lost" } });
+  return others.findings(known, 1000).map(({ title, href }) => [title, href ?? null]);
+}
+"""
+SCROLLED = """
+async () => {
+  const { fill, h } = await import("/js/dom.js");
+  const { Lines } = await import("/js/lines.js");
+  const { table } = await import("/js/tables.js");
+  const frame = () => new Promise(requestAnimationFrame);
+  const [list, log] = [h("div"), h("div", { class: "lines", hidden: true })];
+  fill(document.getElementById("main").appendChild(h("div")), list, log);
+  const update = () => table(list, "Flows", [["Flow"]], [[h("p", { style: { width: "9000px" } })]]);
+  update();
+  list.firstChild.scrollLeft = 70;
+  update();
+  new Lines(log, () => h("p", {}, "a line")).add(Array(200).fill({}));
+  log.hidden = false;
+  await frame().then(frame);
+  return [list.firstChild.scrollLeft, log.scrollHeight - log.scrollTop - log.clientHeight < 2];
+}
+"""
 
 
 def actor(name: str, **values: Any) -> dict[str, Any]:
@@ -55,6 +87,7 @@ def raft(**values: Any) -> dict[str, Any]:
 
 BUSY = {"since": 94.0, "handling": "Pay"}
 EXECUTOR = {"kind": "holon_actors.runtime.executor.Executor"}
+DOWN = {"name": "n", "state": "down"}
 FULL = {"stats": {"queued": 9, "running": 4, "max_concurrency": 4}, "name": "orders"}
 
 CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
@@ -139,9 +172,27 @@ CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
 }
 
 
-async def test_what_needs_attention(dashboard: Dashboard) -> None:
+def traceback_of(error: Exception) -> str:
+    error.add_note("flow path: checkout")
+    with pytest.raises(type(error)) as raised:
+        raise error
+    return "".join(traceback.format_exception(raised.value))
+
+
+async def test_what_needs_attention_and_how_it_is_shown(dashboard: Dashboard) -> None:
     async with opened() as page:
         await page.goto(dashboard.address)
+        assert await page.evaluate(SCROLLED) == [70, True]
+        texts = [traceback_of(ValueError("no")), "first\nlast\n"]
+        assert await page.evaluate(ERRORS, texts) == ["ValueError: no", "last"]
+        assert await page.evaluate(RATES, [0, 0.003, 0.06]) == ["0/s", "<0.1/s", "0.1/s"]
+        common = {"events": [event("ActorFailed", "/user/x")], "parts": {"nodes": [DOWN]}}
+        assert await page.evaluate(OF_PROCESSES, [common, {"c": "it has ended"}]) == [
+            ["Process c is not responding", None],
+            ["a: Node n is down", None],
+            ["a: /user/x failed once recently", None],
+            ["b: /user/x failed once recently", "?process=b&actor=%2Fuser%2Fx#/actors"],
+        ]
         found = await page.evaluate(ASK, [given for given, _ in CASES.values()])
         times = await page.evaluate(DURATIONS, [0.000_999_9, 0.009_99, 0.099_9, 0.999_9])
     assert times == ["1.0 ms", "10 ms", "100 ms", "1.0 s"]

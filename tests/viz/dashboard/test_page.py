@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator
+from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -17,9 +18,11 @@ from holon_actors.viz import Dashboard
 from tests.actors.kit import Collector, Echo
 from tests.support.account import Account, Balance
 from tests.support.services.server import kept_port
+from tests.support.waiting import until
 from tests.viz.dashboard.browser import AXE, missing, opened, violations
 from tests.viz.dashboard.conftest import TOKEN
 from tests.viz.dashboard.pictures import FOLDER, take_pictures
+from tests.viz.dashboard.proxy import CREDENTIALS, proxy_for
 
 if TYPE_CHECKING:
     from playwright.async_api import Page
@@ -34,6 +37,13 @@ pytestmark = [
 ]
 
 HOSTILE = "<img src=x onerror=alert(1)>"
+IN_BACKGROUND = """
+window.setHidden = (value) => {
+  Object.defineProperty(document, "hidden", { value, configurable: true });
+  document.dispatchEvent(new Event("visibilitychange"));
+};
+setHidden(true);
+"""
 
 
 class Stuck(Actor):
@@ -70,6 +80,8 @@ async def sees(page: Page, text: str, within: str = "body") -> None:
 async def test_what_is_wrong_comes_first_and_leads_to_the_stack(
     shop: ActorSystem, page: Page
 ) -> None:
+    from playwright.async_api import expect
+
     await sees(page, "Nothing needs attention")
     shop.spawn(Fails, name="till").tell("pay")
     await sees(page, "/user/till failed once recently")
@@ -79,7 +91,7 @@ async def test_what_is_wrong_comes_first_and_leads_to_the_stack(
     await page.get_by_text("/user/mailer has been handling str for").click()
     await sees(page, "await asyncio.Event().wait()", "#detail")
     assert await page.get_attribute("[aria-selected=true]", "data-number")
-    assert await page.title() == "(2) shop · Holon"
+    await expect(page).to_have_title("(2) shop · Holon", timeout=60_000)
 
 
 async def test_text_of_users_stays_text(shop: ActorSystem, page: Page) -> None:
@@ -143,6 +155,40 @@ async def test_a_page_that_was_frozen_has_everything_afterwards(
     await sees(page, "meanwhile", ".rows")
 
 
+async def test_a_background_tab_has_no_stream_and_catches_up_when_it_is_shown(
+    shop: ActorSystem, dashboard: Dashboard
+) -> None:
+    async with opened() as page:
+        await page.add_init_script(IN_BACKGROUND)  # a headless browser shows all tabs
+        await page.goto(dashboard.address)
+        for name in ("ada", "bob"):
+            await sees(page, "frozen", "#state")
+            await until(lambda: "pages 0" in dashboard.metrics())
+            shop.spawn(Fails, name=name).tell("pay")
+            await page.evaluate("setHidden(false)")
+            await sees(page, f"/user/{name} failed once", "#findings")
+            await page.evaluate("setHidden(true)")
+        await sees(page, "/user/ada failed once", "#findings")
+
+
+async def test_an_alert_leads_to_an_actor_of_another_process_also_behind_a_proxy(
+    shop: ActorSystem,
+) -> None:
+    async with (
+        ActorSystem("depot", slow_handler=600) as depot,
+        Dashboard({"a": shop, "b": depot}) as dashboard,
+        proxy_for(dashboard.address) as address,
+        opened(http_credentials=CREDENTIALS) as page,
+    ):
+        depot.spawn(Fails, name="crane").tell("lift")
+        await page.goto(address)
+        await sees(page, "shop", "h1")
+        await page.get_by_role("link", name="b: /user/crane failed once recently").click()
+        await sees(page, "depot", "h1")
+        await sees(page, f"ValueError: {HOSTILE}", "#detail")
+        assert page.url.startswith(address)
+
+
 async def test_control_needs_the_token(shop: ActorSystem, page: Page) -> None:
     ada = shop.spawn(Account, name="ada")
     await page.click(".rows >> text=ada")
@@ -204,22 +250,14 @@ async def test_the_page_goes_on_with_a_system_that_was_started_again(shop: Actor
             await sees(page, "new", ".rows")
 
 
-@pytest.mark.parametrize(
-    ("theme", "width"), [("light", 1440), ("dark", 1440), ("light", 420), ("dark", 420)]
-)
-async def test_axe_finds_nothing(
-    shop: ActorSystem, dashboard: Dashboard, theme: Any, width: int
-) -> None:
+async def test_axe_finds_nothing(shop: ActorSystem, dashboard: Dashboard) -> None:
     if not AXE.exists() and os.environ.get("HOLON_REQUIRE_SERVICES") != "1":
         pytest.skip("axe-core is not there: see .ci/run")
     shop.spawn(Fails, name="till").tell("pay")
     stuck = shop.spawn(Stuck, name="mailer")
     for word in ("welcome", "statement"):
         stuck.tell(word)
-    async with (
-        Engine(system=shop) as engine,
-        opened(width, color_scheme=theme) as page,
-    ):
+    async with Engine(system=shop) as engine, opened() as page:
         await page.goto(f"{dashboard.address}/#/actors")
         await page.wait_for_selector("#flows:not([hidden])")
         await engine.execute(hostile, 1)
@@ -227,7 +265,10 @@ async def test_axe_finds_nothing(
         await page.click(".rows >> text=mailer")
         await page.wait_for_selector("#detail pre")
         await sees(page, "/user/mailer has been handling str for")
-        assert await violations(page) == []
+        for width, theme in product((1440, 420), ("light", "dark")):
+            await page.set_viewport_size({"width": width, "height": 900})
+            await page.emulate_media(color_scheme=theme)
+            assert await violations(page) == [], (width, theme)
 
 
 async def test_a_mesh_jobs_and_a_raft_group_are_shown_as_they_are(tmp_path: Path) -> None:

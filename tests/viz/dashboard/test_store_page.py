@@ -86,7 +86,7 @@ async def test_an_operator_finds_paused_and_failed_jobs_and_continues_them(tmp_p
 
         await engine.submit("unknown", id=f"{HOSTILE}2")
         await page.get_by_role("link", name="Durable jobs").click()
-        await page.get_by_role("searchbox").fill(f"{HOSTILE}2")
+        await page.get_by_role("searchbox", name="Job ID").fill(f"{HOSTILE}2")
         await page.get_by_text("By ID").wait_for()
         await page.reload()
         await page.locator("#view td a").click()
@@ -116,7 +116,7 @@ async def test_an_operator_replays_a_dead_letter_after_an_outage(tmp_path, monke
         store.is_off = False
         await shows(page, "yearly")
         await page.get_by_role("link", name="Engines").click()
-        await page.locator("#view").get_by_text("Cart").wait_for()
+        await page.locator("#view").get_by_text("Cart").first.wait_for()
         await unlock(page)
         await page.locator("#attention").get_by_role("link", name="1 dead letter").click()
         await shows(page, "sold out")

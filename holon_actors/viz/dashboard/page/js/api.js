@@ -44,8 +44,11 @@ export function poll(update, seconds, onError = console.error) {
   };
 }
 
-// Stops all polling, or resumes it. Returns whether the page is frozen now.
+// Stops all updates, or resumes them.
 export function freeze() {
   frozen = !frozen;
+}
+
+export function isFrozen() {
   return frozen;
 }

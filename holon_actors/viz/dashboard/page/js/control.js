@@ -23,9 +23,11 @@ class Control extends EventTarget {
     this.checked = this.check().catch(() => {}); // the page says that the connection is lost
   }
 
+  // Without a token, the browser may need the Authorization header for a proxy's password.
   headers() {
+    const type = { "Content-Type": "application/json" };
     const bytes = String.fromCharCode(...new TextEncoder().encode(this.token)); // as headers need
-    return { Authorization: `Bearer ${bytes}`, "Content-Type": "application/json" };
+    return bytes ? { Authorization: `Bearer ${bytes}`, ...type } : type;
   }
 
   async check() {
@@ -68,9 +70,12 @@ class Control extends EventTarget {
 
   // Gives an order, and returns the answer of the system.
   async ask(order) {
-    const body = JSON.stringify(order);
-    const answer = await fetch(`control?${PROCESS}`, { method: "POST", headers: this.headers(), body });
-    return answer.json();
+    const options = { method: "POST", headers: this.headers(), body: JSON.stringify(order) };
+    try {
+      return await (await fetch(`control?${PROCESS}`, options)).json();
+    } catch {
+      return { error: "The dashboard has not responded. The command may have taken effect." };
+    }
   }
 
   // Gives an order, and returns in words what became of it.

@@ -1,5 +1,6 @@
 // Everything about the selected actor, and what may be done to it.
 
+import { isFrozen } from "./api.js";
 import { fill, h } from "./dom.js";
 import { PROCESS } from "./process.js";
 import { Messages } from "./messages.js";
@@ -17,7 +18,8 @@ export class Detail {
     this.messages = new Messages(control);
     this.found = null;
     this.empty();
-    setInterval(() => this.refresh(), AGAIN_MS);
+    // A frozen page still asks, which keeps a paused actor paused.
+    setInterval(() => this.refresh({ isAsked: false }), AGAIN_MS);
   }
 
   empty() {
@@ -31,7 +33,7 @@ export class Detail {
     await this.refresh();
   }
 
-  async refresh() {
+  async refresh({ isAsked = true } = {}) {
     const path = this.path;
     if (path === null || document.hidden) return;
     try {
@@ -43,7 +45,7 @@ export class Detail {
     } catch {
       return; // the state of the connection is shown at the top
     }
-    this.paint();
+    if (isAsked || !isFrozen()) this.paint();
   }
 
   paint() {

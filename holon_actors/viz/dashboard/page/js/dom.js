@@ -52,7 +52,8 @@ for (const name of ["pointerup", "pointercancel", "pointermove"]) {
   });
 }
 
-// Replaces the content of a container. What had the focus keeps it if it has the same data-key.
+// Replaces the content of a container. An element with the same data-key as before keeps the focus
+// and its scroll position.
 export function fill(container, ...children) {
   waiting.delete(container);
   if (pressed && container.contains(pressed.target)) {
@@ -61,9 +62,16 @@ export function fill(container, ...children) {
   }
   const active = document.activeElement;
   const key = container.contains(active) ? active.dataset.key : undefined;
+  const keyed = () => [...container.querySelectorAll("[data-key]")];
+  const scrolled = keyed().filter((each) => each.scrollLeft || each.scrollTop);
+  const places = new Map(scrolled.map((each) => [each.dataset.key, placeOf(each)]));
   container.replaceChildren(...children.flat().filter((child) => child !== null));
-  if (key === undefined) return;
-  for (const each of container.querySelectorAll("[data-key]")) {
+  for (const each of keyed()) {
     if (each.dataset.key === key) each.focus({ preventScroll: true });
+    if (places.has(each.dataset.key)) each.scrollTo(places.get(each.dataset.key));
   }
+}
+
+function placeOf({ scrollLeft, scrollTop }) {
+  return { left: scrollLeft, top: scrollTop };
 }

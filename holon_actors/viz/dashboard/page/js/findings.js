@@ -1,6 +1,6 @@
 // Decides what needs attention, the worst first. Plain functions of what the page knows.
 
-import { count, duration, plural } from "./words.js";
+import { count, duration, errorIn, plural } from "./words.js";
 
 export const STUCK_S = 5; // at one message
 export const WAITING_S = 5; // the oldest unread message
@@ -9,9 +9,8 @@ const RECENT_S = 300;
 const EXECUTOR = /\/enginesupervisor~[^/]*\/executor-\d+$/; // runs the async flows of an engine
 
 // Each finding has `level` ("bad" or "warn"), `title`, `text` and perhaps the `path` of an actor.
-export function findings({ actors, parts, trouble, events, now, others = [] }) {
-  const found = [
-    ...others,
+export function findings({ actors, parts, trouble, events, now }) {
+  return worstFirst([
     ...ofSystem(trouble),
     ...ofActors(actors, trouble?.path),
     ...ofEvents(events, now),
@@ -19,7 +18,10 @@ export function findings({ actors, parts, trouble, events, now, others = [] }) {
     ...ofMesh(parts.mesh ?? []),
     ...ofRaft(parts.raft ?? []),
     ...ofNodes(parts.nodes ?? []),
-  ];
+  ]);
+}
+
+export function worstFirst(found) {
   const rank = { bad: 0, warn: 1 };
   return found.sort((a, b) => rank[a.level] - rank[b.level]);
 }
@@ -99,7 +101,7 @@ function ofEvents(events, now) {
   const failures = latestByPath(recent, "ActorFailed").map(([path, event, times]) => ({
     level: "warn",
     title: `${path} failed ${times === 1 ? "once" : `${count(times)} times`} recently`,
-    text: event.text.trimEnd().split("\n").pop(),
+    text: errorIn(event.text),
     path,
   }));
   const letters = latestByPath(recent, "DeadLetter").map(([path, event, times]) => ({

@@ -1,7 +1,7 @@
 // Lists that grow at their end: events, and the log.
 
 import { h } from "./dom.js";
-import { uncolored } from "./words.js";
+import { errorIn, uncolored } from "./words.js";
 
 const KEPT = 500;
 
@@ -13,6 +13,11 @@ export class Lines {
     this.entries = [];
     this.fits = () => true;
     container.append(nothing());
+    let wasHidden = true; // then it could not be scrolled
+    new ResizeObserver(() => {
+      if (wasHidden) container.scrollTop = container.scrollHeight;
+      wasHidden = !container.clientHeight;
+    }).observe(container);
   }
 
   add(entries, anew) {
@@ -44,12 +49,11 @@ function nothing() {
   return h("p", { class: "quiet empty" }, "Nothing yet.");
 }
 
-// A line whose text may have more lines: the last one is shown, and the others on demand.
+// A line whose text may have more lines: its error or last line is shown, and all on demand.
 export function line(parts, text) {
   const [first, ...more] = uncolored(text).trimEnd().split("\n");
   const head = more.length ? first.replace(/:? ?Traceback \(.*$/, "") : first;
-  const rest = more.length
-    ? h("details", {}, h("summary", {}, more[more.length - 1]), h("pre", {}, more.join("\n")))
-    : null;
+  const all = more.join("\n");
+  const rest = all ? h("details", {}, h("summary", {}, errorIn(all)), h("pre", {}, all)) : null;
   return h("div", { class: "line" }, parts, h("span", {}, head), rest);
 }

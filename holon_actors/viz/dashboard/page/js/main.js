@@ -1,15 +1,16 @@
 // Passes the news on to what shows them.
 
 import { Actors } from "./actors.js";
-import { get, poll, freeze } from "./api.js";
+import { freeze, get, isFrozen, poll } from "./api.js";
 import { showFindings } from "./attention.js";
 import { control } from "./control.js";
 import { Detail } from "./detail.js";
 import { find, h } from "./dom.js";
-import { findings } from "./findings.js";
+import { worstFirst } from "./findings.js";
 import { Lines, line } from "./lines.js";
 import { follow } from "./news.js";
-import { showProcesses } from "./process.js";
+import { OtherProcesses } from "./other_processes.js";
+import { ACTOR, showProcesses } from "./process.js";
 import { Router, decoded, go } from "./router.js";
 import { Sections } from "./sections.js";
 import { themeButton } from "./theme.js";
@@ -35,6 +36,7 @@ const actors = new Actors();
 const parts = {};
 const facts = { parts };
 const router = new Router(VIEWS, facts);
+const others = new OtherProcesses(facts);
 let news = null;
 let trouble = null;
 let upSince = 0;
@@ -52,12 +54,14 @@ const log = new Lines(find("log-lines"), logLine);
 function take(news) {
   if (news.actors) {
     actors.take(news.actors);
-    if (facts.hasActors === undefined) {
+    const isFirst = facts.hasActors === undefined;
+    if (isFirst) {
       facts.hasActors = actors.hasApplicationActors();
       router.update();
     }
     tiles.show(actors, news.actors);
     tree.update();
+    if (isFirst && ACTOR && location.hash === "#/actors") open(ACTOR);
     const shown = actors.rows.size;
     find("partial").textContent =
       actors.total > shown
@@ -85,11 +89,15 @@ async function readFacts() {
     return;
   }
   if (facts.system) news ??= follow(take, showState);
-  if (!news) showState("live");
+  if (!news) showState(isFrozen() ? "frozen" : "live");
   showProcesses(facts.processes);
   await control.checked;
   router.update();
   attend();
+}
+
+async function readOther() {
+  if (await others.update()) attend();
 }
 
 function addEvents(found, anew) {
@@ -139,11 +147,11 @@ function open(path) {
 
 function attend() {
   const now = Date.now() / 1e3;
-  const others = [
+  const found = worstFirst([
     ...VIEWS.flatMap((view) => (view.isAvailable(facts) && view.alerts?.(facts)) || []),
     ...facts.errors.map((text) => ({ level: "bad", title: "Some data cannot be read", text })),
-  ];
-  const found = findings({ actors, parts, trouble, events: events.entries, now, others });
+    ...others.findings({ actors, parts, trouble, events: events.entries }, now),
+  ]);
   const level = showFindings(find("attention"), find("findings"), found, open);
   const system = parts.system;
   if (!facts.system) find("facts").textContent = facts.store ? (facts.durable?.store ?? "store") : "no process";
@@ -184,6 +192,7 @@ document.addEventListener("keydown", (event) => {
 
 themeButton(find("theme"));
 poll(readFacts, () => (facts.processes && !router.isComplete ? 0.2 : 2));
+poll(readOther, 0.5, () => {}); // the page says that the connection is lost
 control.addEventListener("change", () => {
   if (detail.found) detail.paint();
   router.render();
@@ -193,8 +202,8 @@ document.querySelector(".skip").addEventListener("click", (event) => {
   find("main").focus();
 });
 find("freeze").addEventListener("click", ({ target }) => {
-  const frozen = freeze();
-  target.setAttribute("aria-pressed", String(frozen));
-  if (news) news.freeze();
-  else showState(frozen ? "frozen" : "live");
+  freeze();
+  target.setAttribute("aria-pressed", String(isFrozen()));
+  if (news) news.reopen();
+  else showState(isFrozen() ? "frozen" : "live");
 });

@@ -1,6 +1,7 @@
 // The messages of the selected actor as they are handled. Following them slows the actor down a little,
 // so it takes the token, and the system stops it when nobody reads.
 
+import { isFrozen } from "./api.js";
 import { find, h } from "./dom.js";
 import { Lines, line } from "./lines.js";
 import { clock, duration } from "./words.js";
@@ -44,7 +45,7 @@ export class Messages {
 
   async read() {
     const { trace } = this;
-    if (trace === null || document.hidden) return;
+    if (trace === null || document.hidden || isFrozen()) return;
     const batch = await this.control.ask({ do: "read", trace });
     if (trace !== this.trace) return; // it has ended meanwhile
     if (batch.error) this.set(null);

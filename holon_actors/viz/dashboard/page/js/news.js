@@ -1,17 +1,17 @@
 // Receives the news of the system, as server-sent events.
 
+import { isFrozen } from "./api.js";
 import { PROCESS } from "./process.js";
 
 // So much later than announced, news are missing.
 const PATIENCE_S = 4;
 
-// Returns `freeze()`, which stops the news, or lets them go on, and tells which.
+// Returns `reopen()`, to be called when the page has been frozen or unfrozen.
 // Calls `onNews(news)` for each event, and `onState("live" | "silent" | "lost" | "frozen")`.
 export function follow(onNews, onState) {
   let source = null;
   let cursor = "";
   let due = 0;
-  let frozen = false;
 
   function open() {
     due = performance.now() + PATIENCE_S * 1e3;
@@ -33,14 +33,8 @@ export function follow(onNews, onState) {
   // browser allows for all tabs. What it has missed comes afterwards.
   function reopen() {
     source?.close();
-    if (frozen || document.hidden) onState("frozen");
+    if (isFrozen() || document.hidden) onState("frozen");
     else open();
-  }
-
-  function freeze() {
-    frozen = !frozen;
-    reopen();
-    return frozen;
   }
 
   document.addEventListener("visibilitychange", reopen);
@@ -48,5 +42,5 @@ export function follow(onNews, onState) {
     if (performance.now() > due && source?.readyState === EventSource.OPEN) onState("silent");
   }, 1_000);
   reopen();
-  return { freeze };
+  return { reopen };
 }

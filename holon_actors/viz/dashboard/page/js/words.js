@@ -17,6 +17,7 @@ export function bytes(number) {
 
 export function rate(perSecond) {
   if (!perSecond) return "0/s";
+  if (perSecond < 0.05) return "<0.1/s";
   return perSecond < 10 ? `${perSecond.toFixed(1)}/s` : `${compact(perSecond)}/s`;
 }
 
@@ -44,6 +45,13 @@ export function plural(number, one, many = `${one}s`) {
 // A line of a log, without the escape sequences that color it in a terminal.
 export function uncolored(text) {
   return text.replace(/\x1b\[[\d;]*[A-Za-z]/g, "");
+}
+
+// The last line of a text. Of a traceback it is that of the exception, which notes may follow.
+export function errorIn(text) {
+  const lines = text.trimEnd().split("\n").map((line) => line.replace(/^ +\| /, "")); // in a group
+  const frame = lines.findLastIndex((line) => line.startsWith('  File "'));
+  return (frame >= 0 && lines.slice(frame).find((line) => /^\S/.test(line))) || lines.at(-1);
 }
 
 // The file of a stack, without the folder that Python and its packages are in.

@@ -30,16 +30,13 @@ export function render(element, params, facts) {
   return PAGES[params.route](element, params, facts);
 }
 
-export function alerts({ calls, processes }) {
+export function alerts({ calls }) {
   const found = calls.alerts.slice(0, ALERTS_MAX).map(alertOf);
   const others = calls.alerts.slice(ALERTS_MAX).map(({ flow }) => flow);
   if (others.length) {
     const text = others.join(", ");
     found.push({ level: "warn", title: "More flows need attention", text, href: "#/flows" });
   }
-  // Of a single process, the view of the actors reports it.
-  for (const [name, text] of processes.length > 1 ? Object.entries(calls.unreachable) : [])
-    found.push({ level: "bad", title: `Process ${name} is not responding`, text });
   return found;
 }
 

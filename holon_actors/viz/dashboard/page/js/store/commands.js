@@ -54,7 +54,7 @@ export class Commands {
   report(response) {
     this.status.textContent = response.error ?? response.message;
     this.status.classList.toggle("bad", Boolean(response.error));
-    this.onDone();
+    if (this.status.isConnected) this.onDone(); // else the user has left the view
     return response;
   }
 
