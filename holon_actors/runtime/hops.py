@@ -12,8 +12,8 @@ import asyncio
 import concurrent.futures
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
-from contextlib import suppress
-from contextvars import copy_context
+from contextlib import nullcontext, suppress
+from contextvars import ContextVar, copy_context
 from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
@@ -42,6 +42,11 @@ Call = Callable[[Any], Any]
 Hop = Callable[[Any], Coroutine[Any, Any, Outcome]]
 
 _IDLE_THREADS_MIN = 32
+
+# Bounds the shared worker processes that the items of an async `map` use at a time.
+_process_quota: ContextVar[tuple[Hops, asyncio.Semaphore] | None] = ContextVar(
+    "holon_process_quota", default=None
+)
 
 
 class Hops:
@@ -84,6 +89,11 @@ class Hops:
 
     async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> Outcome:
         """Run a stage in a worker process: in one of its own, if it has a limit."""
+        quota = self._own_quota() if limit is None else None
+        async with quota or nullcontext():
+            return await self._in_process(stage, limit, value)
+
+    async def _in_process(self, stage: Stage, limit: Limit | None, value: Any) -> Outcome:
         pool = self._processes.of(limit)
         loads = stage if stage.resources else None
         slot = await pool.take(loads)
@@ -218,6 +228,23 @@ class Hops:
                     self._loop.call_soon_threadsafe(permit.release)
 
     # --- concurrent branches ---
+
+    async def with_process_quota(self, most: int, call: Call, value: Any) -> Any:
+        """Await a call whose stages without a limit use at most `most` worker processes at a time.
+        Within another such call, the quota of that one applies.
+        """
+        if self._own_quota() is not None:
+            return await call(value)
+        outer = _process_quota.get()
+        _process_quota.set((self, asyncio.Semaphore(most)))
+        try:
+            return await call(value)
+        finally:
+            _process_quota.set(outer)
+
+    def _own_quota(self) -> asyncio.Semaphore | None:
+        quota = _process_quota.get()
+        return quota[1] if quota is not None and quota[0] is self else None
 
     def together(
         self, concurrent_parts: frozenset[int], most: float, work: Iterable[tuple[int, Any]]

@@ -116,7 +116,10 @@ class Compiler:
         calls = [self._part(flow, part, site) for part in body.parts]
         if flow.is_async:
             blocking = _blocking_parts(flow) if self.has_threads else frozenset()
-            return body.asynchronous(Wiring(flow.label, calls, blocking=blocking))
+            call = body.asynchronous(Wiring(flow.label, calls, blocking=blocking))
+            if blocking and _is_unbounded_in_processes(flow):
+                return partial(self.hops.with_process_quota, processes_at_once(), call)
+            return call
         if site.here == "loop":
             return body.sync(Wiring(flow.label, calls))
         if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
@@ -246,6 +249,13 @@ def _blocking_parts(flow: AnyFlow) -> frozenset[int]:
     """Return the parts that have a stage in a thread or a process."""
     parts = enumerate(flow.body.parts)
     return frozenset(at for at, part in parts if summary_of(part.flow).leaves_the_loop)
+
+
+def _is_unbounded_in_processes(flow: AnyFlow) -> bool:
+    """Return whether an async flow is a `map` that would start a process for each of its items."""
+    body = flow.body
+    is_unbounded = isinstance(body, MapBody) and body.concurrency is None
+    return is_unbounded and "process" in summary_of(flow).isolations
 
 
 def _has_to_wait(flow: AnyFlow, held: frozenset[Limit]) -> bool:

@@ -101,6 +101,18 @@ async def test_branches_run_concurrently_in_one_slot_and_keep_their_order(
         assert await engine.execute(composition, value) == [0, 1, 2]
 
 
+@system
+@pytest.mark.parametrize(("concurrency", "processes"), [(None, 2), (3, 3)])
+async def test_an_async_map_does_not_start_a_process_for_each_item(
+    concurrency, processes, tmp_path, monkeypatch
+):
+    monkeypatch.setattr("holon_actors.runtime.staging.processes_at_once", lambda: 2)
+    pid = flow(lambda _: meet(tmp_path, processes) or os.getpid(), isolation="process")
+    async with Engine() as engine:
+        pids = await engine.execute((visit_async() | pid).map(concurrency), [[]] * 20)
+    assert len(set(pids)) == processes
+
+
 @pytest.mark.parametrize("last", [flow(abs), visit_async()], ids=["sync", "async"])
 async def test_of_several_failed_branches_the_first_by_position_counts(last):
     second_failed = threading.Event()

@@ -34,7 +34,7 @@ __all__ = ["command"]
 @click.option(
     "--isolation",
     type=click.Choice(("loop", "thread")),
-    help="Override the flow's isolation. Needed for `process`, which cannot be debugged.",
+    help="Where to run the flow.  [default: its own setting, with a thread for a process]",
 )
 @input_format_option
 @max_input_option("input")

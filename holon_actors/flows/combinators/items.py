@@ -115,12 +115,13 @@ def map(f: Callable[..., Any], concurrency: int | None = None) -> Any:
     """Run `f` on every item of an iterable and return a list of the results in order.
 
     An async `f` runs on the items concurrently; if it fails on one, the other runs are cancelled
-    and the error is raised. A sync `f` runs on one item after the other.
+    and the error is raised. A sync `f` runs on one item after the other, unless an engine runs it
+    with thread or process isolation.
 
     Args:
         f: a flow or function of one item.
-        concurrency: the maximum number of items that an async `f` processes concurrently; None for
-            no limit.
+        concurrency: the maximum number of items that `f` processes concurrently. With None, an
+            engine still limits the threads and processes that one call uses.
 
     Raises:
         ConfigError: `concurrency` is not an integer of at least 1.
