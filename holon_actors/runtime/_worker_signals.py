@@ -72,6 +72,7 @@ class TermHandler:
         return True
 
     def _leave_to_default(self) -> None:
-        if signal.getsignal(signal.SIGTERM) is self:
+        is_installed = signal.getsignal(signal.SIGTERM) is self
+        if is_installed:
             self.reset()
         signal.pthread_sigmask(signal.SIG_UNBLOCK, _TERM)
