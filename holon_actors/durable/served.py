@@ -29,6 +29,7 @@ from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
 from holon_actors.durable.stored_errors import load_error
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
+from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import Engine, EngineClosed
 from holon_actors.runtime.options import level_of
@@ -146,7 +147,7 @@ class ServedJobs:
             if not only_submits:
                 registry.add(name, flow)
                 own = flow.meta.name  # by which clients submit the flow
-                if own != flow.body.kind and own not in registry.catalog.names:
+                if not goes_by_kind(flow) and own not in registry.catalog.names:
                     registry.add(own, flow)
             self._names[flow] = name
             self._flows.setdefault(name, {})[flow.meta.version] = flow

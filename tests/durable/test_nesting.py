@@ -6,6 +6,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.distributed.errors import JobTimeout
+from holon_actors.durable import Schedule
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowTimeout
 from tests.durable.kit import durable, simulated
@@ -123,3 +124,12 @@ async def test_a_task_that_outlives_its_iteration_of_a_loop_is_replayed(world):
     assert await submitted == 4
     assert world.runs == {"count": 5, "draft": 1, "send": 2}  # two were in flight
     assert await world.steps(submitted) == []
+
+
+@simulated
+async def test_a_composition_that_is_named_like_its_combinator_is_a_child_and_has_a_schedule(world):
+    pipe = flow(world.step("first") | world.step("second"), name="pipe")
+    parent = flow(flows.child(pipe), name="parent")
+    await world.start(parent, schedules=[Schedule(pipe, every="1d")])
+    assert await world.client.execute("parent", 1) == await world.client.execute(pipe, 1) == 1
+    assert [each.flow for each in await world.client.jobs()] == ["pipe", "pipe", "parent"]

@@ -73,13 +73,14 @@ async def test_a_step_that_signals_end_without_a_shutdown_does_not_run_for_ever(
 def waits_once(directory: str) -> str:
     if any(Path(directory).iterdir()):
         return "second"
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # as in a process that is still starting
     Path(directory, str(os.getpid())).touch()
     time.sleep(3600)
     return "first"
 
 
 @pytest.mark.system
-async def test_a_worker_process_that_gets_sigterm_before_its_engine_fails_no_job(tmp_path):
+async def test_a_worker_process_that_dies_of_sigterm_before_a_shutdown_fails_no_job(tmp_path):
     async with DurableEngine(":memory:", [waits_once]) as engine:
         job = await engine.submit(waits_once, str(tmp_path))
         await until(lambda: any(tmp_path.iterdir()))

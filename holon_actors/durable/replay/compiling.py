@@ -17,6 +17,7 @@ from holon_actors.flows import Flow, identity
 from holon_actors.flows._body import AsyncCall, Wiring, lift
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.waiting import ChildBody, EventBody, SleepBody
+from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.wiring import located
 
@@ -154,7 +155,7 @@ def _ends(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
 
 def _as_child(flow: Flow[Any, Any]) -> AsyncCall:
     name = flow.meta.name
-    if name in (flow.body.kind, "<lambda>"):
+    if goes_by_kind(flow) or name == "<lambda>":
         raise ConfigError(f"flows.child({flow!r}): a child job needs a flow with a name")
     values.allow_flow(flow)
 
