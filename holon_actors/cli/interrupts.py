@@ -18,6 +18,7 @@ from types import FrameType
 from typing import Any, NoReturn, TypeVar
 
 from holon_actors.cli.errors import Interrupted
+from holon_actors.util.fork_signals import ParentHandler
 
 __all__ = ["kill_and_exit", "run_interruptible"]
 
@@ -50,7 +51,7 @@ def run_interruptible(
         raise Interrupted(interrupts.signal_number) from error
 
 
-class _Interrupts:
+class _Interrupts(ParentHandler):
     """The signal handlers that are installed while a body runs."""
 
     def __init__(self, notice: str, is_supervised: bool = False) -> None:
@@ -64,7 +65,7 @@ class _Interrupts:
     def __enter__(self) -> None:
         if threading.current_thread() is threading.main_thread():
             for number in SIGNALS:
-                self._previous[number] = signal.signal(number, self._on_signal)
+                self._previous[number] = signal.signal(number, self)
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._previous.items():
@@ -79,7 +80,7 @@ class _Interrupts:
             raise asyncio.CancelledError
         return await body
 
-    def _on_signal(self, number: int, _frame: FrameType | None) -> None:
+    def __call__(self, number: int, frame: FrameType | None) -> None:
         if self.signal_number is not None:
             if self._is_supervised:
                 return

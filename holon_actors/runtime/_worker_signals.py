@@ -9,18 +9,18 @@ from __future__ import annotations
 
 import os
 import signal
-from typing import Any
+from types import FrameType
+
+from holon_actors.util.fork_signals import ParentHandler
 
 __all__ = ["TermHandler", "Terminated"]
-
-_TERM = {signal.SIGTERM}
 
 
 class Terminated(SystemExit):
     """Raised by SIGTERM in a process that may have resources, so that they are closed."""
 
 
-class TermHandler:
+class TermHandler(ParentHandler):
     """The SIGTERM handler of this process. The engine announces its signal on the descriptor
     `notice`.
     """
@@ -30,13 +30,6 @@ class TermHandler:
         self._notice = notice
         self._is_served = self._has_resources = False
         self.reset()  # the engine's process may ignore the signal
-        # A forked process must die of SIGTERM, as `multiprocessing` expects. Python would drop a
-        # signal that arrives before the handler is removed, so it is blocked until then.
-        os.register_at_fork(
-            before=lambda: signal.pthread_sigmask(signal.SIG_BLOCK, _TERM),
-            after_in_parent=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, _TERM),
-            after_in_child=self._leave_to_default,
-        )
 
     def ignore_others(self) -> None:
         """From now on, react only to the engine's signal."""
@@ -54,7 +47,7 @@ class TermHandler:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         self._is_served = False
 
-    def __call__(self, number: int, stack: Any) -> None:
+    def __call__(self, number: int, frame: FrameType | None) -> None:
         if self._is_served and not self._is_announced():
             return
         self.reset()
@@ -70,9 +63,3 @@ class TermHandler:
         except OSError:  # a flow has closed the descriptor
             pass
         return True
-
-    def _leave_to_default(self) -> None:
-        is_installed = signal.getsignal(signal.SIGTERM) is self
-        if is_installed:
-            self.reset()
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, _TERM)

@@ -13,12 +13,14 @@ from contextlib import ExitStack, contextmanager
 from types import FrameType
 from typing import Any
 
+from holon_actors.util.fork_signals import ParentHandler
+
 __all__ = ["wait_for_signal"]
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
-class _Handler:
+class _Handler(ParentHandler):
     """Notifies one server of a signal, and then the handlers that were installed before."""
 
     def __init__(self, ended: asyncio.Event, previous: Any) -> None:
