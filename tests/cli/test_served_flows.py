@@ -21,6 +21,7 @@ def newer_quote(x: int) -> int: return x
 length = flow(len)
 twice = flow(lambda x: 2 * x)
 both = quote | twice
+named = flow(quote | twice, name="pipe")
 """
 
 
@@ -36,6 +37,7 @@ def test_flows_keep_the_names_that_they_were_given_and_others_go_by_those_in_the
         ("length", None),
         ("twice", None),
         ("both", None),
+        ("pipe", None),
     ]
 
 

@@ -18,6 +18,7 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.loading_errors import NoFlows
 
 if TYPE_CHECKING:
@@ -151,7 +152,6 @@ def _modules(name: str) -> Iterator[str]:
 
 def _was_named(flow: Flow[Any, Any]) -> bool:
     """True if somebody chose the name. Functions and compositions have one by themselves."""
-    by_itself = flow.body.kind
     if isinstance(flow.body, FunctionBody):
-        by_itself = getattr(flow.body.function, "__name__", by_itself)
-    return flow.meta.name != by_itself
+        return flow.meta.name != getattr(flow.body.function, "__name__", flow.body.kind)
+    return not goes_by_kind(flow)
