@@ -10,6 +10,7 @@ from contextvars import Context
 from functools import partial
 from typing import Any
 
+from holon_actors.actors.system import is_simulated
 from holon_actors.durable.host.children import UnknownChildren
 from holon_actors.durable.host.duties import Duty
 from holon_actors.durable.host.job_run import JobRun
@@ -19,6 +20,7 @@ from holon_actors.durable.host.polling import Poller
 from holon_actors.durable.host.registry import Registry
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_run import StepRun
+from holon_actors.durable.host.thread_limits import ThreadLimit
 from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.host.unreadable import Unreadable
 from holon_actors.durable.host.upkeep import ChangedJobs, delete_expired
@@ -79,6 +81,7 @@ class Host:
             Duty("children", UnknownChildren(self).look),
         ]
         self._max_concurrency = max_concurrency
+        self._thread_limits: dict[str, ThreadLimit] = {}
         self._load = 0
         self._loads: dict[JobRun, int] = {}
         self._blocked: dict[JobRun, None] = {}  # their steps wait for limits of their own
@@ -131,6 +134,16 @@ class Host:
         return (
             self.engine._isolations.placement_of(step.flow, step.isolation).isolation == "process"
         )
+
+    def thread_limit_of(self, step: Step) -> ThreadLimit | None:
+        """Return the limit of a sync step that runs in a thread, or None."""
+        if step.flow.is_async or is_simulated(self.link.loop):
+            return None
+        if self.engine._isolations.placement_of(step.flow, step.isolation).isolation != "thread":
+            return None
+        if step.name not in self._thread_limits:
+            self._thread_limits[step.name] = ThreadLimit(self, step.name)
+        return self._thread_limits[step.name]
 
     # --- room ---
 

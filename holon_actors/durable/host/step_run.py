@@ -81,14 +81,22 @@ class StepRun:
         context.run(current_step.set, StepInfo(run.head.id, call.key.text))
         if self._step.flow.meta.requires:
             run.host.report.check_labels(self._step, run.head, run.host.registry.labels)
+        self._threads = threads = run.host.thread_limit_of(self._step)
         if not (self._step.pacing or call.place.permits or self._limits()):
             self._release = run.host.slots.take_free()
+        if self._release is not None and threads is not None and not threads.enter_if_free(self):
+            self._free_slot()
         if self._release is None:
             run.new_steps += 1
             self._task = run.host.spawn(self._perform(self._pass_limits), context)
         else:
             self._note_needs_slot()
             self._record_start().add_done_callback(self._on_commit, context=context)
+
+    @property
+    def execution(self) -> Execution[Any] | None:
+        """The call of the step's function, once its start is durable."""
+        return self._execution
 
     @property
     def can_be_cancelled(self) -> bool:
@@ -189,6 +197,8 @@ class StepRun:
             self._note_needs_slot()
             run.wake()
             self._release = await host.slots.acquire(priority)
+            if self._threads is not None:  # with its slot, or the engine would claim further jobs
+                await self._threads.enter(self, priority)
             is_durable = self._record_start()
             run.wake()
             with suppress(asyncio.CancelledError):
@@ -273,6 +283,8 @@ class StepRun:
 
     def _end(self) -> None:
         self._free_slot()
+        if self._threads is not None:
+            self._threads.leave(self)
         self._run.host.leases.ended_steps.add(self._step.name)
         self._run.step_ended(self)
 
