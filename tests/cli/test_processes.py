@@ -257,6 +257,31 @@ async def test_a_process_drains_at_a_sigterm_as_soon_as_it_has_reported_ready(
     assert (code, counted.is_set(), process.stderr.read()) == (0, True, "")
 
 
+SLOW_SECOND = """
+import time
+if os.path.exists("first"):
+    pathlib.Path("second").touch()
+    while not os.path.exists("go on"):
+        time.sleep(0.01)
+pathlib.Path("first").touch()
+"""
+
+
+async def test_no_request_is_answered_until_all_processes_are_ready(start_holon, write, tmp_path):
+    write("app.py", SOURCE.format(release=1) + SLOW_SECOND)
+    process = start_holon("serve", "app.py", "--http", "0", "--processes", "2")
+    await until((tmp_path / "second").exists, 60)
+    (listener,) = psutil.Process(process.pid).net_connections("tcp")
+    async with aiohttp.ClientSession(f"http://127.0.0.1:{listener.laddr.port}") as http:
+        probe = asyncio.ensure_future(http.get("/readyz"))
+        answered, _ = await asyncio.wait([probe], timeout=0.3)
+        write("go on", "")
+        async with await probe as response:
+            assert (answered, response.status) == (set(), 200)
+    process.terminate()
+    assert await asyncio.to_thread(process.wait, 60) == 0
+
+
 async def test_a_process_that_is_killed_during_the_drain_is_logged(serve, tmp_path) -> None:
     served = serve("--http", "0", processes=1)
     (pid,) = served.facts["pids"]

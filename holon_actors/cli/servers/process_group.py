@@ -142,6 +142,8 @@ class ProcessGroup(Startable):
         signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(self._on_hangup))
         self._spawn(self._read_metrics_regularly())
         self._has_started = True
+        for member in filter(None, self._slots):
+            self._open_channel(member)
 
     def _listen(self) -> None:
         for protocol, open_port in (("http", bound), ("grpc", reserved)):
@@ -269,11 +271,15 @@ class ProcessGroup(Startable):
         before, self._slots[slot] = self._slots[slot], member
         member.ready_at = asyncio.get_running_loop().time()
         self.flows = member.flows.result() or []
-        if self._distributor is not None:
-            self._distributor.add(member.channel)
+        if self._has_started:  # else `/readyz` would succeed while other processes still load
+            self._open_channel(member)
         if before is not None:
             before.is_ending = True
             self._close_channel(before)
+
+    def _open_channel(self, member: _Member) -> None:
+        if self._distributor is not None:
+            self._distributor.add(member.channel)
 
     def _close_channel(self, member: _Member) -> None:
         """Pass no more connections. The end of its channel tells a process to retire."""
