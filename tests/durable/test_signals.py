@@ -34,7 +34,7 @@ def raising(world, error, times=1, **options):
 
 @pytest.mark.parametrize(
     "error",
-    [TERMINATED, ctrl_c(), WorkerStartError("exited"), CalledProcessError(-signal.SIGINT, "sort")],
+    [TERMINATED, ctrl_c(), WorkerStartError("exited"), CalledProcessError(-signal.SIGTERM, "ls")],
     ids=lambda error: type(error).__name__,
 )
 @simulated
@@ -53,6 +53,7 @@ async def test_a_step_that_a_signal_ends_during_a_shutdown_runs_again_elsewhere(
     ("error", "options", "raised", "runs"),
     [
         (TERMINATED, {}, JobPaused, 5),
+        (CalledProcessError(-signal.SIGINT, "sort"), {}, JobPaused, 5),
         (TERMINATED, {"idempotent": False}, OutcomeUnknown, 1),
         (WorkerCrashed("step", 1, -signal.SIGKILL), {}, WorkerCrashed, 1),
         (CalledProcessError(-signal.SIGTERM, "sort"), {}, CalledProcessError, 1),

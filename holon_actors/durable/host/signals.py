@@ -18,8 +18,8 @@ _EXIT_CODES = (-SIGTERM, -SIGINT)
 
 
 def is_interruption(error: BaseException, *, is_draining: bool) -> bool:
-    """Return whether a signal has interrupted a step. Its worker process may get the signal before
-    the engine drains. An error that the step's own code could have caused counts only afterwards.
+    """Return whether a signal has interrupted a step. Other processes may end before the engine
+    drains. An error that often has another cause counts only afterwards.
     """
     cause = error.__cause__
     if isinstance(error, WorkerCrashed):
@@ -28,4 +28,6 @@ def is_interruption(error: BaseException, *, is_draining: bool) -> bool:
         return is_draining or (isinstance(cause, WorkerDied) and cause.exit_code in _EXIT_CODES)
     if isinstance(error, FlowExited):
         return is_draining and isinstance(cause, KeyboardInterrupt)
-    return is_draining and isinstance(error, CalledProcessError) and error.returncode in _EXIT_CODES
+    if isinstance(error, CalledProcessError):
+        return error.returncode == -SIGINT or (is_draining and error.returncode == -SIGTERM)
+    return False
