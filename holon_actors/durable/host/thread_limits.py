@@ -120,8 +120,10 @@ class ThreadLimit:
             self._is_sampling = False
 
     async def _sample(self) -> _Sample:
-        steps, before, process_s = list(self._admitted), self._cpu_times(), time.process_time()
+        steps = list(self._admitted)
         begun = {step for step in steps if step.execution is not None and step.execution.started}
+        # Afterwards, so that a thread which has just begun is not taken for one that waits.
+        before, process_s = self._cpu_times(), time.process_time()
         await asyncio.sleep(_SAMPLE_S)
         after, process_s = self._cpu_times(), time.process_time() - process_s
         executions = before.keys() & after.keys() & {step.execution for step in begun}
