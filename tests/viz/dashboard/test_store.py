@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 from contextlib import closing
 
 import pytest
@@ -95,6 +96,13 @@ async def test_a_timeline_has_each_attempt_wait_event_and_child(page, *_):
     later = await page.get("job", id="order-1", start=entries[5]["seq"])
     assert later["timeline"]["entries"] == entries[5:]
     assert "in ship" in (await page.get("job", id="refund-1"))["job"]["traceback"]
+
+
+@application
+async def test_a_nan_or_an_infinity_is_not_shown_as_null(page, engine, *_):
+    await engine.submit("unknown", {"scores": [math.nan, -math.inf]}, id="odd")
+    text = (await page.get("values", id="odd"))["input"]
+    assert "".join(text.split()) == '{"scores":[NaN,-Infinity]}'
 
 
 @application
