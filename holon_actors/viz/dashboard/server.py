@@ -101,7 +101,7 @@ class PageServer:
             raise RequestRefused(f"there is no process {name!r}" if name else "there is no process")
         return name, sources[name]
 
-    async def _look(self, query: Mapping[str, str], feed: Feed, *, log: bool = True) -> Look:
+    async def _look(self, query: Mapping[str, str], feed: Feed) -> Look:
         try:
             name, source = self._process(query)
         except RequestRefused as error:
@@ -109,7 +109,7 @@ class PageServer:
         if name not in self._watchers or self._watchers[name].source is not source:
             kept = {key: each for key, each in self._watchers.items() if key in self._shown.sources}
             self._watchers = kept | {name: Watcher(source, asyncio.get_running_loop().time)}
-        return await self._watchers[name].look(feed.cursor, parts=feed.wants_parts, log=log)
+        return await self._watchers[name].look(feed.cursor, parts=feed.wants_parts)
 
     def end(self) -> None:
         """End the streams, as the server would wait for them."""
@@ -139,7 +139,7 @@ class PageServer:
         """Return what has changed in a process of which a page shows only the alerts."""
         feed = Feed(Cursor.parse(request.query.get("cursor", "")))
         feed.wants_parts = True
-        news = feed.news(await self._look(request.query, feed, log=False))
+        news = feed.news(await self._look(request.query, feed))
         return news | {"cursor": str(feed.cursor)}
 
     async def _pause(self, seconds: float) -> None:
@@ -260,7 +260,7 @@ class Watcher:
         self.source = source
         self._parts = PartsReader(source, clock)
 
-    async def look(self, cursor: Cursor, *, parts: bool = True, log: bool = True) -> Look:
+    async def look(self, cursor: Cursor, *, parts: bool = True) -> Look:
         """Return what the system answers, or why it does not. Its parts take the longest; without
         them there is only its name.
         """
@@ -270,8 +270,7 @@ class Watcher:
             actors = found["actors"] = await ask(GetActorChanges(cursor.revision, cursor.table))
             cursor = cursor.at(actors.table)
             found["events"] = await ask(GetSystemEvents(cursor.event))
-            if log:
-                found["log"] = await ask(GetSystemLog(cursor.line))
+            found["log"] = await ask(GetSystemLog(cursor.line))
             if parts:
                 found["parts"] = await self._parts.read()
             else:

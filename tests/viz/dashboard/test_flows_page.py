@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 import pytest
 
@@ -49,6 +50,23 @@ async def test_two_clicks_lead_to_the_line_that_raised_before_the_page_was_opene
             await page.emulate_media(color_scheme="dark")
             assert not AXE.exists() or await violations(page) == []
             assert await page.evaluate("document.documentElement.scrollWidth") <= 390
+
+
+async def test_an_alert_names_the_flow_that_has_blocked_the_event_loop() -> None:
+    @flow(isolation="inline")
+    def hog(seconds: float) -> None:
+        time.sleep(seconds)
+
+    async with (
+        ActorSystem("depot", slow_handler=0.01) as depot,
+        Engine(system=depot) as engine,
+        Dashboard(depot) as dashboard,
+        opened() as page,
+    ):
+        await engine.execute(hog, 0.02)
+        await page.goto(dashboard.address)
+        await page.get_by_role("link", name="Flow hog blocked the event loop").click()
+        await sees(page, "Flows / hog", "#view")
 
 
 async def test_names_stay_text_and_holons_actors_are_folded_away(

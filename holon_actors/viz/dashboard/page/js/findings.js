@@ -1,5 +1,6 @@
 // Decides what needs attention, the worst first. Plain functions of what the page knows.
 
+import { href } from "./router.js";
 import { count, duration, errorIn, plural } from "./words.js";
 
 export const STUCK_S = 5; // at one message
@@ -7,13 +8,17 @@ export const WAITING_S = 5; // the oldest unread message
 const SHOWN_MAX = 3; // of each kind; the others are one line
 const RECENT_S = 300;
 const EXECUTOR = /\/enginesupervisor~[^/]*\/executor-\d+$/; // runs the async flows of an engine
+// An engine's warning in the log. A flow that starts without an executor causes no event.
+const BLOCKING_FLOW = /^(?:stage .* of )?flow ['"](.*)['"] blocked the event loop for /;
 
 // Each finding has `level` ("bad" or "warn"), `title`, `text` and perhaps the `path` of an actor.
-export function findings({ actors, parts, trouble, events, now }) {
+export function findings({ actors, parts, trouble, events, log = [], now }) {
+  const blocking = ofBlockingFlows(log, now);
   return worstFirst([
     ...ofSystem(trouble),
     ...ofActors(actors, trouble?.path),
-    ...ofEvents(events, now),
+    ...blocking,
+    ...ofEvents(events, now, blocking.length > 0),
     ...ofFlows(parts.flows ?? []),
     ...ofMesh(parts.mesh ?? []),
     ...ofRaft(parts.raft ?? []),
@@ -96,7 +101,21 @@ function gathered(found, level, what, describe) {
   return lines;
 }
 
-function ofEvents(events, now) {
+function ofBlockingFlows(log, now) {
+  const latest = new Map();
+  for (const { at, logger, text } of log) {
+    const found = logger.startsWith("holon_actors") && BLOCKING_FLOW.exec(text);
+    if (found && now - at < RECENT_S) latest.set(found[1], text);
+  }
+  return [...latest].slice(-SHOWN_MAX).map(([flow, text]) => ({
+    level: "warn",
+    title: `Flow ${flow} blocked the event loop recently`,
+    text,
+    href: href(["flows", flow]),
+  }));
+}
+
+function ofEvents(events, now, isFlowNamed) {
   const recent = events.filter((event) => now - event.at < RECENT_S);
   const failures = latestByPath(recent, "ActorFailed").map(([path, event, times]) => ({
     level: "warn",
@@ -118,7 +137,7 @@ function ofEvents(events, now) {
     text: event.text,
     path,
   }));
-  if (ofFlow) {
+  if (ofFlow && !isFlowNamed) {
     const text = `It ${ofFlow[1].text.replace(/ handling .*/, "")}. Look at the slowest calls.`;
     const title = "A flow blocked the event loop recently";
     blocking.unshift({ level: "warn", title, text, href: "#/flows" });

@@ -150,7 +150,7 @@ function attend() {
   const found = worstFirst([
     ...VIEWS.flatMap((view) => (view.isAvailable(facts) && view.alerts?.(facts)) || []),
     ...facts.errors.map((text) => ({ level: "bad", title: "Some data cannot be read", text })),
-    ...others.findings({ actors, parts, trouble, events: events.entries }, now),
+    ...others.findings({ actors, parts, trouble, events: events.entries, log: log.entries }, now),
   ]);
   const level = showFindings(find("attention"), find("findings"), found, open);
   const system = parts.system;

@@ -7,7 +7,7 @@ import { findings } from "./findings.js";
 import { actorsHref, shownProcess } from "./process.js";
 
 const EVERY_S = 3; // for each process, at most
-const EVENTS_MAX = 500;
+const KEPT = 500; // events, and lines of the log
 
 export class OtherProcesses {
   constructor(facts) {
@@ -35,7 +35,8 @@ export class OtherProcesses {
     const lost = new Map(Object.entries(calls?.unreachable ?? {}));
     if (shown.trouble?.kind === "lost") lost.set(name, shown.trouble.text);
     const found = [...lost].map(([each, text]) => {
-      return { level: "bad", title: `Process ${each} is not responding`, text };
+      const title = `Process ${each.replace(/^process /, "")} is not responding`;
+      return { level: "bad", title, text };
     });
     const general = new Set(); // such as a lost node, which every process reports
     for (const process of [{ ...shown, name }, ...this.known.values()]) {
@@ -52,14 +53,15 @@ export class OtherProcesses {
 }
 
 function unread(name) {
-  return { name, due: 0, cursor: "", actors: new Actors(), events: [], parts: {}, trouble: null };
+  return { name, due: 0, cursor: "", actors: new Actors(), events: [], log: [], parts: {} };
 }
 
-function take(process, { cursor, next, anew, actors, events = [], parts, trouble }) {
+function take(process, { cursor, next, anew, actors, events = [], log = [], parts, trouble }) {
   const now = Date.now() / 1e3;
   const added = events.map((event) => ({ ...event, at: now - event.age_s }));
   if (actors) process.actors.take(actors);
-  process.events = [...(anew ? [] : process.events), ...added].slice(-EVENTS_MAX);
+  process.events = [...(anew ? [] : process.events), ...added].slice(-KEPT);
+  process.log = [...(anew ? [] : process.log), ...log].slice(-KEPT);
   process.due = Math.max(process.due, performance.now() + next * 1e3);
   Object.assign(process.parts, parts);
   Object.assign(process, { cursor, trouble });
