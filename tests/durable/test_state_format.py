@@ -135,7 +135,7 @@ def test_a_value_survives_its_own_code_older_code_a_wider_hint_and_an_upgrade(hi
     assert list(plain_state(data)) == ["n", "value"]
 
 
-@pytest.mark.parametrize(("hint", "value"), VALUES, ids=lambda each: repr(each)[:20])
+@pytest.mark.parametrize(("hint", "value"), VALUES)
 def test_a_value_keeps_its_classes_if_an_upgrade_renames_its_field(hint, value):
     holding(Cat)  # allows it where the hint is Any
     renamed = kind(make_dataclass("State", [("new", hint, None)]), lambda s: {"new": s["value"]})
