@@ -271,7 +271,8 @@ async def test_no_request_is_answered_until_all_processes_are_ready(start_holon,
     write("app.py", SOURCE.format(release=1) + SLOW_SECOND)
     process = start_holon("serve", "app.py", "--http", "0", "--processes", "2")
     await until((tmp_path / "second").exists, 60)
-    (listener,) = psutil.Process(process.pid).net_connections("tcp")
+    server = psutil.Process(process.pid)
+    (listener,) = (getattr(server, "net_connections", None) or server.connections)("tcp")
     async with aiohttp.ClientSession(f"http://127.0.0.1:{listener.laddr.port}") as http:
         probe = asyncio.ensure_future(http.get("/readyz"))
         answered, _ = await asyncio.wait([probe], timeout=0.3)
