@@ -17,8 +17,8 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import data_only_stdout, render, terminal_width
 from holon_actors.cli.store_client import responding
 from holon_actors.durable import DurableEngine, Entity
-from holon_actors.durable.entities import inspection
-from holon_actors.durable.new_jobs import check_id
+from holon_actors.durable.admin import entity_queries
+from holon_actors.durable.client.new_jobs import check_id
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["StoredEntities"]
@@ -40,18 +40,20 @@ class StoredEntities:
         click.echo(dump_json(data) if self._as_json else text())
 
     async def _check_type(self, entity_type: str) -> None:
-        known = [each.type for each in await inspection.entity_types(self._link, most=1)]
+        known = [each.type for each in await entity_queries.entity_types(self._link, most=1)]
         if entity_type not in known:
             raise EntityTypeNotFound(entity_type, known)
 
     async def types(self) -> None:
         """List the types."""
-        found = await inspection.entity_types(self._link)  # counting may take longer than --timeout
+        found = await entity_queries.entity_types(
+            self._link
+        )  # counting may take longer than --timeout
         self._print(found, lambda: entity_views.types_text(found, terminal_width()))
 
     async def list_keys(self, entity_type: str, prefix: str, after: str | None, most: int) -> None:
         """List the entities of a type."""
-        found = await inspection.list_entities(self._link, entity_type, prefix, after, most + 1)
+        found = await entity_queries.list_entities(self._link, entity_type, prefix, after, most + 1)
         if not found:
             await self._check_type(entity_type)
         self._print(found[:most], lambda: entity_views.list_text(found[:most], terminal_width()))
@@ -62,7 +64,7 @@ class StoredEntities:
         """Show an entity. Every key of a type exists, even without a stored state."""
         check_id("KEY", key)
         async with responding(self._engine, self._access.timeout_s):
-            found = await inspection.describe_entity(self._link, entity_type, key)
+            found = await entity_queries.describe_entity(self._link, entity_type, key)
             if not found.exists:
                 await self._check_type(entity_type)
         data = entity_views.details_data(found)
@@ -73,13 +75,13 @@ class StoredEntities:
         check_id("KEY", key)
         link, printed = self._link, 0
         async with responding(self._engine, self._access.timeout_s):
-            newest = (await inspection.describe_entity(link, entity_type, key, 1)).events
+            newest = (await entity_queries.describe_entity(link, entity_type, key, 1)).events
             if not newest:
                 await self._check_type(entity_type)
         last = newest if most is None else min(newest, after + most)
         while after < last:
             size = min(_EVENTS_PAGE, last - after)
-            for event in await inspection.read_history(link, entity_type, key, after, size):
+            for event in await entity_queries.read_history(link, entity_type, key, after, size):
                 if self._as_json:
                     click.echo(f"{', ' if printed else '['}{dump_json(event)}", nl=False)
                 else:
@@ -115,6 +117,6 @@ class StoredEntities:
     async def check(self, classes: Sequence[type[Entity[Any]]]) -> None:
         """List the states that some classes cannot read."""
         with data_only_stdout():
-            report = await inspection.check_states(self._link, classes)
+            report = await entity_queries.check_states(self._link, classes)
         self._print(report, lambda: entity_views.check_text(report))
         self.exit_code = ExitCode.FAILED if report.problems else ExitCode.OK

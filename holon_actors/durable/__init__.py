@@ -5,15 +5,15 @@ from holon_transports.errors import CodecError
 from holon_actors.actors import ActorNotFound, AskDeadlock, AskTimeout, MailboxFull, NodeUnreachable
 from holon_actors.distributed.errors import JobCancelled, JobNotFound, JobTimeout
 from holon_actors.distributed.reports import JobInfo
-from holon_actors.durable.client import DurableJob
+from holon_actors.durable.client.job_client import DurableJob
+from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, StepInfo
+from holon_actors.durable.client.schedule_reports import ScheduleInfo
+from holon_actors.durable.codec.values import ValueTooLarge
 from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.entities.entity import Entity, JobUpdate
 from holon_actors.durable.entities.refs import EntityRef
 from holon_actors.durable.errors import JobPaused, StateUnreadable, StoreUnavailable
-from holon_actors.durable.reports import DurableJobDetails, InvalidEvent, StepInfo
 from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.stored import ScheduleInfo
-from holon_actors.durable.values import ValueTooLarge
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.serving.errors import KeyReused

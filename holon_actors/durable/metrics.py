@@ -5,8 +5,8 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.host.duties import Duty
-from holon_actors.durable.idling import Idle
+from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.connection.periodic_tasks import Duty
 from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.layouts import FINISHED, STATUSES, unpack
 from holon_actors.serving.statistics import BOUNDS_S
@@ -14,10 +14,10 @@ from holon_actors.storage.store import Range
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
 if TYPE_CHECKING:
+    from holon_actors.durable.client.job_store import JobStore
     from holon_actors.durable.entities.engine_part import Entities
     from holon_actors.durable.entities.host import EntityHost
-    from holon_actors.durable.host.host import Host
-    from holon_actors.durable.job_store import JobStore
+    from holon_actors.durable.host.job_runner import Host
 
 __all__ = ["ENTITY_METRICS", "METRICS", "EngineMetrics"]
 

@@ -16,17 +16,17 @@ from weakref import WeakKeyDictionary
 from holon_transports.errors import CodecError
 
 from holon_actors.distributed.errors import JobNotFound, JobTimeout
-from holon_actors.durable import values
-from holon_actors.durable.current import current_engine
+from holon_actors.durable.client.new_jobs import NewJob, check_id, new_job
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.stored_errors import load_error
+from holon_actors.durable.connection.current import current_engine
+from holon_actors.durable.connection.store_connection import POLL_S, UNAVAILABLE_S
 from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.preparation import prepare_steps
-from holon_actors.durable.link import POLL_S, UNAVAILABLE_S
-from holon_actors.durable.new_jobs import NewJob, check_id, new_job
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
-from holon_actors.durable.stored_errors import load_error
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.flow import goes_by_kind

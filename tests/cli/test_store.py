@@ -12,7 +12,7 @@ import pytest
 
 from holon_actors.cli.options.durable import hide_store
 from holon_actors.cli.servers.durable_file import load_durable
-from holon_actors.durable import inspection
+from holon_actors.durable.admin import job_checks
 from tests.support.waiting import until
 
 SHOP = """
@@ -120,7 +120,7 @@ def test_the_failed_jobs_of_a_flow_are_resumed(holon, shop, write):
 
 
 def test_check_lists_the_jobs_that_new_code_would_stop(holon, shop, write, monkeypatch):
-    monkeypatch.setattr(inspection, "_PAGE", 2)
+    monkeypatch.setattr(job_checks, "_PAGE", 2)
     for job in "abc":
         holon("submit", "order", "--input", 500, "--id", job, *STORE)
     shop()

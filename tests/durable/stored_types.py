@@ -15,7 +15,7 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator
 
-from holon_actors.durable.values import allow_type
+from holon_actors.durable.codec.values import allow_type
 from holon_actors.flows import Err, Ok
 
 

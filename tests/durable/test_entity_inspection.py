@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from holon_actors import flow
 from holon_actors.durable import Entity
-from holon_actors.durable.entities import dead_letters, inspection
+from holon_actors.durable.admin import dead_letters, entity_queries
 from tests.durable.bank import Account, Deposit, Read, action, log_of
 from tests.durable.kit import simulated
 
@@ -19,13 +19,13 @@ async def test_types_have_their_counts_without_entities_that_were_only_read(worl
     await world.client.ref(Account, "only read").ask(Read())
     await world.client.ref("Cart", "a").send("waits")
 
-    account, cart = await inspection.entity_types(link)
+    account, cart = await entity_queries.entity_types(link)
 
     assert (account.type, account.count, account.waiting) == ("Account", 3, 0)
     assert [(host.version, host.status) for host in account.hosts] == [(1, "running")]
     assert account.hosts[0].address.startswith("sim://")
-    assert cart == inspection.TypeInfo("Cart", 0, 1, [])
-    assert (await inspection.entity_types(link, most=2))[0].count == 2
+    assert cart == entity_queries.TypeInfo("Cart", 0, 1, [])
+    assert (await entity_queries.entity_types(link, most=2))[0].count == 2
 
 
 @simulated
@@ -38,7 +38,7 @@ async def test_keys_are_listed_by_prefix_and_in_pages(world):
 
     async def listed(prefix):
         found = []
-        while page := await inspection.list_entities(
+        while page := await entity_queries.list_entities(
             link, "Account", prefix, found[-1] if found else None, most=2
         ):
             found += [each.key for each in page]
@@ -63,7 +63,7 @@ async def test_an_entity_is_described_with_its_reminders_messages_failure_and_hi
     await ada.send(Deposit(2))
     await asyncio.sleep(2)
 
-    found = await inspection.describe_entity(link, "Account", "ada")
+    found = await entity_queries.describe_entity(link, "Account", "ada")
 
     assert found.state == {"amount": 0, "log": ["x" * 2_000], "friend": None}
     assert (found.version, found.owner.status, found.events, found.waiting) == (1, "running", 2, 2)
@@ -71,12 +71,12 @@ async def test_an_entity_is_described_with_its_reminders_messages_failure_and_hi
     assert found.messages[1].message.json == {"type": "Deposit", "amount": 2}
     assert (found.failure.kind, found.failure.attempts) == ("message", 1)
     assert found.failure.error == "ZeroDivisionError: division by zero"
-    assert await inspection.read_history(link, "Account", "ada") == [
-        inspection.Event(1, "Deposit", {"amount": 5}),
-        inspection.Event(2, None, [{"amount": 6}]),
+    assert await entity_queries.read_history(link, "Account", "ada") == [
+        entity_queries.Event(1, "Deposit", {"amount": 5}),
+        entity_queries.Event(2, None, [{"amount": 6}]),
     ]
-    assert await inspection.read_history(link, "Account", "ada", after=2) == []
-    assert not (await inspection.describe_entity(link, "Account", "bob")).exists
+    assert await entity_queries.read_history(link, "Account", "ada", after=2) == []
+    assert not (await entity_queries.describe_entity(link, "Account", "bob")).exists
 
 
 @simulated
@@ -93,13 +93,13 @@ async def test_a_check_names_unreadable_states_and_missing_types(world):
     for key, message in (("fine", Deposit(1)), ("large", "x" * 2_000), ("small", "x")):
         await world.client.ref(Account, key).ask(message)
 
-    assert await inspection.check_states(link, [Account]) == inspection.StateReport(3, [])
-    problems = (await inspection.check_states(link, [Changed])).problems
+    assert await entity_queries.check_states(link, [Account]) == entity_queries.StateReport(3, [])
+    problems = (await entity_queries.check_states(link, [Changed])).problems
     assert sorted((each.key, each.field) for each in problems) == [
         ("large", "log"),
         ("small", "log"),
     ]
-    (missing,) = (await inspection.check_states(link, [])).problems
+    (missing,) = (await entity_queries.check_states(link, [])).problems
     assert (missing.type, missing.reason, missing.count) == ("Account", "type-missing", 3)
 
 

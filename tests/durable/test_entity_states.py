@@ -11,7 +11,8 @@ import pytest
 from pydantic import BaseModel, Field
 
 from holon_actors import ConfigError, Request, flow, message
-from holon_actors.durable import DurableEngine, Entity, StateUnreadable, values
+from holon_actors.durable import DurableEngine, Entity, StateUnreadable
+from holon_actors.durable.codec import values
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
 

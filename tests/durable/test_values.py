@@ -32,7 +32,7 @@ from pydantic import (
 )
 
 from holon_actors import flow
-from holon_actors.durable.values import (
+from holon_actors.durable.codec.values import (
     VALUE_BYTES_MAX,
     ValueTooLarge,
     allow_flow,

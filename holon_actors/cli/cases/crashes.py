@@ -15,8 +15,8 @@ from typing import Any
 
 from holon_actors.cli.cases.case import Case
 from holon_actors.durable import DurableEngine, JobPaused
-from holon_actors.durable.host.host import Host
-from holon_actors.durable.host.journal import read_records
+from holon_actors.durable.client.records import read_records
+from holon_actors.durable.host.job_runner import Host
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import FINISHED, STATUSES, Head, Record
 from holon_actors.flows import Flow

@@ -19,10 +19,10 @@ from holon_actors.actors.kernel.message import DeadLetterSuppression
 from holon_actors.durable.entities.commits import Commits
 from holon_actors.durable.entities.inbox import Inbox, LookAtInbox
 from holon_actors.durable.entities.json_messages import load_ask
-from holon_actors.durable.entities.ledger import Ledger
 from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.turns import Handled, Outcome, Turns
+from holon_actors.durable.entities.write_buffer import Ledger
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import UsedId, id_rows
 from holon_actors.serving.errors import KeyReused

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.durable.entities.ledger import Ledger
+from holon_actors.durable.entities.write_buffer import Ledger
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
 

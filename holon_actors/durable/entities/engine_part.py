@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
+from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.host import EntityHost, types_of
 from holon_actors.durable.entities.router import Router
 from holon_actors.durable.entities.sends import RecentSends
-from holon_actors.durable.host.host import Host
-from holon_actors.durable.job_store import JobStore
+from holon_actors.durable.host.job_runner import Host
 from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:

@@ -13,10 +13,12 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
 from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.connection.periodic_tasks import Duty
+from holon_actors.durable.connection.store_connection import POLL_S
 from holon_actors.durable.entities import placement
 from holon_actors.durable.entities.activation import Activation, EntityActor
 from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.ledger import Ledger
 from holon_actors.durable.entities.messages import (
     MOVED,
     Activate,
@@ -29,11 +31,9 @@ from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.entities.polling import EntityPoller
 from holon_actors.durable.entities.reads import SharedReads
 from holon_actors.durable.entities.states import EntityType, Loaded
+from holon_actors.durable.entities.write_buffer import Ledger
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.host.duties import Duty
-from holon_actors.durable.host.host import Host
-from holon_actors.durable.idling import Idle
-from holon_actors.durable.link import POLL_S
+from holon_actors.durable.host.job_runner import Host
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Reminder
 from holon_actors.errors import ConfigError

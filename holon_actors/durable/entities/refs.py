@@ -12,9 +12,9 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import Request, register_message
-from holon_actors.durable import values
-from holon_actors.durable.current import current_engine
-from holon_actors.durable.new_jobs import check_id
+from holon_actors.durable.client.new_jobs import check_id
+from holon_actors.durable.codec import values
+from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow

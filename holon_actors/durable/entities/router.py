@@ -23,8 +23,10 @@ from holon_actors.actors import (
     MailboxFull,
     NodeUnreachable,
 )
-from holon_actors.durable import values
-from holon_actors.durable.digests import value_digest
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.digests import value_digest
+from holon_actors.durable.codec.stored_errors import load_error
+from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
 from holon_actors.durable.entities.activation import Activation, reused
 from holon_actors.durable.entities.effects import current_turn
 from holon_actors.durable.entities.messages import (
@@ -40,11 +42,9 @@ from holon_actors.durable.entities.refs import load_with_refs
 from holon_actors.durable.entities.sends import RecentSends
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.link import POLL_S, StoreLink
 from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Stored, UsedId
 from holon_actors.durable.rows.layouts import Lease
-from holon_actors.durable.stored_errors import load_error
 from holon_actors.storage.store import ABSENT, Range, Write
 from holon_actors.util.backoff import backoff_s
 

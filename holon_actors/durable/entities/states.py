@@ -27,8 +27,8 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError
 
-from holon_actors.durable import values
-from holon_actors.durable.code_names import names_in
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.errors import StateUnreadable

@@ -10,8 +10,8 @@ from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
-from holon_actors.durable import values
-from holon_actors.durable.current import current_engine
+from holon_actors.durable.codec import values
+from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply, bound_ref

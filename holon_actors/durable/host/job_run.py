@@ -13,9 +13,11 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable import values
+from holon_actors.durable.client.records import read_records
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.stored_errors import dump_error
 from holon_actors.durable.host.job_calls import count_job
-from holon_actors.durable.host.journal import Journal, read_records
+from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.replay.calls import Call, Permit
@@ -24,12 +26,11 @@ from holon_actors.durable.replay.program import Ended, Program, pause_for
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import JobInput, Outcome, Record
-from holon_actors.durable.stored_errors import dump_error
 from holon_actors.flows import Flow
 from holon_actors.runtime.errors import ExecutionCancelled
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
 
 __all__ = ["JobRun"]
 

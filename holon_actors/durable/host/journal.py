@@ -5,38 +5,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from holon_actors.durable.link import StoreLink
+from holon_actors.durable.codec.stored_errors import dump_error, error_text
+from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.matching import Replay
-from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import Head, Record
-from holon_actors.durable.stored_errors import dump_error, error_text
 
-__all__ = ["RECORDS_MAX", "Journal", "read_records"]
+__all__ = [
+    "RECORDS_MAX",
+    "Journal",
+]
 
 RECORDS_MAX = 100_000
-_RESULTS_PAGE = 16  # each may have 16 MB
-
-
-async def read_records(
-    link: StoreLink, job_id: str, *, results: bool = True, patient: bool = False
-) -> list[Record]:
-    """Return the records of a job. Without `results`, they lack the large ones."""
-    found = {}
-    async for rows in link.scan(keys.under(keys.records(job_id)), patient=patient):
-        for row in rows:
-            record = Record.of(row.value)
-            record.data = record.inline
-            found[keys.number(record.seq)] = record
-    if results and any(record.is_large for record in found.values()):
-        async for rows in link.scan(
-            keys.under(keys.results(job_id)), _RESULTS_PAGE, patient=patient
-        ):
-            for row in rows:
-                if (owner := found.get(row.key[-8:])) is not None:
-                    owner.data = row.value
-    return list(found.values())
 
 
 class Journal:

@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Any
 from holon_transports.errors import CodecError
 
 from holon_actors.distributed.errors import JobCancelled
-from holon_actors.durable import values
+from holon_actors.durable.client.new_jobs import ID_MAX, NewJob, child_job
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.stored_errors import load_error
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.waits import Happened, Waits
-from holon_actors.durable.new_jobs import ID_MAX, NewJob, child_job
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.matching import Pause
 from holon_actors.durable.replay.program import pause_for
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import child_nonce
 from holon_actors.durable.rows.layouts import Event, Outcome, Record
-from holon_actors.durable.stored_errors import load_error
 from holon_actors.flows import Flow, FlowTimeout
 from holon_actors.flows.requirements import stages_of
 from holon_actors.serving.errors import OutcomeUnknown

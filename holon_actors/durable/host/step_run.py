@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable import values
-from holon_actors.durable.host.limits import Release
-from holon_actors.durable.host.signals import is_interruption
+from holon_actors.durable.claiming.limits import Release
+from holon_actors.durable.codec import values
+from holon_actors.durable.host.interruptions import is_interruption
 from holon_actors.durable.replay.calls import Call, Limit, Permit, Step
 from holon_actors.durable.replay.program import pause_for
 from holon_actors.durable.rows.layouts import Record

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holon_actors.runtime.execution import Execution
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
     from holon_actors.durable.host.step_run import StepRun
 
 __all__ = ["ThreadLimit", "takes_long_to_get_gil"]

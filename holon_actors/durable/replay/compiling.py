@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from holon_actors.durable import values
+from holon_actors.durable.codec import values
 from holon_actors.durable.replay import combinators
 from holon_actors.durable.replay.calls import Limit, Permit, Step, current_place
 from holon_actors.errors import ConfigError

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from holon_actors.durable import values
+from holon_actors.durable.codec import values
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.rows.layouts import Record
 

@@ -10,13 +10,13 @@ from collections.abc import Iterable
 from hashlib import blake2b
 
 from holon_actors.distributed.errors import JobCancelled, JobTimeout
+from holon_actors.durable.codec.stored_errors import dump_error, error_text
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
 from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome, Record, pack
-from holon_actors.durable.stored_errors import dump_error, error_text
 from holon_actors.storage.store import ABSENT, Row, Write
 
-__all__ = ["INBOX_SIGNALS", "JobRows", "child_nonce"]
+__all__ = ["INBOX_SIGNALS", "JobRows", "child_nonce", "expiry_of"]
 
 INBOX_SIGNALS = keys.SIGNALS + keys.time(0)
 _INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
@@ -222,3 +222,8 @@ class JobRows:
         head = self.head
         head.error = ""
         head.stopped_at = head.expires_at = head.pause_reason = head.step = head.step_seq = None
+
+
+def expiry_of(key: bytes, at: float) -> tuple[bytes, bytes]:
+    """Return the row that has the row `key` deleted at a time."""
+    return keys.EXPIRIES + keys.time(at) + b"r" + key, pack()

@@ -2,7 +2,7 @@
 
 A row is a MessagePack list: the format number, then the fields of its class in order. New fields
 go at the end and have a default, as an older engine ignores and drops them. The values of users are
-bytes within it, see `durable.values`.
+bytes within it, see `codec.values`.
 """
 
 from __future__ import annotations
@@ -182,7 +182,7 @@ class Lease(Layout):
     started_at: float
     until: float
     lease_s: float
-    process: list[Any] | None  # see `host.processes`
+    process: list[Any] | None  # see `claiming.processes`
     flows: list[list[Any]]  # name and version of those that it may run, in order of registration
     labels: list[str]
     lacking: list[list[Any]]  # the flows that it may not run, each with the labels that it lacks

@@ -14,25 +14,25 @@ from dataclasses import astuple, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.host.duties import Duty
-from holon_actors.durable.host.registry import Registry
-from holon_actors.durable.idling import Idle
-from holon_actors.durable.link import POLL_S
-from holon_actors.durable.new_jobs import NewJob, new_job
+from holon_actors.durable.client.new_jobs import NewJob, new_job
+from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.connection.periodic_tasks import Duty
+from holon_actors.durable.connection.store_connection import POLL_S
+from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import FINISHED, Head
 from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.rows.schedule_layouts import OFFER, ScheduleRow, declared_by, key_of
+from holon_actors.durable.rows.schedule_times import SECOND, job_id_of, time_of
 from holon_actors.durable.schedules.planning import BATCH, Plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.stored import OFFER, ScheduleRow, declared_by, key_of
-from holon_actors.durable.schedules.times import SECOND, job_id_of, time_of
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import require
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
 
 __all__ = ["Scheduler", "declare"]
 

@@ -71,7 +71,9 @@ class SimLoop(VirtualTimeLoop):
     _debug: bool
     _task_factory: Any
     holon_platform: Any  # the platform of actor systems on this loop
-    holon_idlers_of: Callable[[object], Idlers | None]  # see `holon_actors.durable.idling`
+    holon_idlers_of: Callable[
+        [object], Idlers | None
+    ]  # see `holon_actors.durable.connection.idling`
 
     def __init__(
         self,

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context, copy_context
 from dataclasses import replace
 
-from holon_actors.durable.idling import Idle
+from holon_actors.durable.connection.idling import Idle
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Lease
 from holon_actors.storage.memory_store import Table
@@ -63,7 +63,7 @@ class Idlers:
         del vars(self._table)["commit"]
 
     def park(self, idle: Idle, took_s: float, wake: Callable[[], None]) -> _Parked | None:
-        """See `holon_actors.durable.idling.park`."""
+        """See `holon_actors.durable.connection.idling.park`."""
         now = self._clock()
         if now - self._changed_at < _QUIET_S + abs(took_s) or not self._is_well(NODE.get()):
             return None  # `took_s` is negative if the node's clock was set back

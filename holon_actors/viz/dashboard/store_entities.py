@@ -7,10 +7,10 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from holon_actors.durable.entities import dead_letters, inspection
-from holon_actors.durable.entities.json_messages import Plain
-from holon_actors.durable.link import StoreLink
-from holon_actors.viz.dashboard.store_jobs import COUNT_MAX, shown
+from holon_actors.durable.admin import dead_letters, entity_queries
+from holon_actors.durable.admin.job_views import COUNT_MAX, shown
+from holon_actors.durable.admin.plain_values import Plain
+from holon_actors.durable.connection.store_connection import StoreLink
 
 __all__ = ["entities", "entity", "letters", "types"]
 
@@ -19,7 +19,7 @@ PAGE = 50
 
 async def types(link: StoreLink) -> dict[str, Any]:
     """Return the entity types."""
-    found = await inspection.entity_types(link, COUNT_MAX)
+    found = await entity_queries.entity_types(link, COUNT_MAX)
     return {"types": [asdict(each) for each in found], "count_max": COUNT_MAX}
 
 
@@ -27,7 +27,7 @@ async def entities(
     link: StoreLink, entity_type: str, prefix: str, after: str | None
 ) -> dict[str, Any]:
     """Return a page of the entities of a type."""
-    found = await inspection.list_entities(link, entity_type, prefix, after, PAGE + 1)
+    found = await entity_queries.list_entities(link, entity_type, prefix, after, PAGE + 1)
     return {
         "entities": [asdict(each) for each in found[:PAGE]],
         "next": found[PAGE - 1].key if len(found) > PAGE else None,
@@ -38,10 +38,10 @@ async def entity(
     link: StoreLink, entity_type: str, key: str, before: int | None, *, with_values: bool
 ) -> dict[str, Any]:
     """Return an entity, with the events of its history below the number `before`, newest first."""
-    found = await inspection.describe_entity(link, entity_type, key)
+    found = await entity_queries.describe_entity(link, entity_type, key)
     last = found.events if before is None else max(min(before - 1, found.events), 0)
     first = max(last - PAGE, 0)
-    history = await inspection.read_history(link, entity_type, key, first, last - first)
+    history = await entity_queries.read_history(link, entity_type, key, first, last - first)
     return {
         "exists": found.exists,
         "version": found.version,

@@ -15,17 +15,18 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable import values
-from holon_actors.durable.entities.dead_letters import replay_letters
-from holon_actors.durable.job_store import JobStore
-from holon_actors.durable.new_jobs import check_id
+from holon_actors.durable.admin import job_views
+from holon_actors.durable.admin.dead_letters import replay_letters
+from holon_actors.durable.admin.job_search import Search, find_jobs
+from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
+from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.new_jobs import check_id
+from holon_actors.durable.codec import values
 from holon_actors.durable.rows.layouts import FINISHED, STATUSES
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage.store import Store, StoreFailure
-from holon_actors.viz.dashboard import store_entities, store_jobs
+from holon_actors.viz.dashboard import store_entities
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
-from holon_actors.viz.dashboard.store_search import Search, find_jobs
-from holon_actors.viz.dashboard.store_timeline import FILTERS, Window, read_timeline
 
 __all__ = ["api", "check_store"]
 
@@ -72,7 +73,7 @@ class _Views:
         self.name = store.name
 
     async def facts(self) -> Data:
-        return {"durable": await self._respond(lambda: store_jobs.summary(self._jobs))}
+        return {"durable": await self._respond(lambda: job_views.summary(self._jobs))}
 
     async def read(self, name: str, request: Request) -> Data:
         view = _VIEWS[name]
@@ -122,7 +123,7 @@ async def _jobs(jobs: JobStore, query: Query, _: bool) -> Data:
     status, flow = _one_of(query, "status", STATUSES), query.get("flow") or None
     found = await find_jobs(jobs, Search(query.get("prefix", ""), status, flow, after))
     return {
-        "jobs": [store_jobs.summary_of(head) for head in found.heads],
+        "jobs": [job_views.summary_of(head) for head in found.heads],
         "next": found.next and found.next.hex(),
         "is_partial": found.is_partial,
     }
@@ -132,18 +133,18 @@ async def _job(jobs: JobStore, query: Query, with_values: bool) -> Data:
     job_id, only = query.get("id", ""), _one_of(query, "only", tuple(FILTERS))
     window = Window(_number(query, "start"), _number(query, "end"), only, query.get("name", ""))
     return {
-        "job": await store_jobs.details(jobs, job_id, with_values=with_values),
+        "job": await job_views.details(jobs, job_id, with_values=with_values),
         "timeline": await read_timeline(jobs.link, job_id, window),
     }
 
 
 async def _values(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    return await store_jobs.job_values(jobs, query.get("id", "")) if with_values else {}
+    return await job_views.job_values(jobs, query.get("id", "")) if with_values else {}
 
 
 async def _step(jobs: JobStore, query: Query, with_values: bool) -> Data:
     job_id, seq = query.get("id", ""), _number(query, "seq") or 0
-    return await store_jobs.step_details(jobs, job_id, seq, with_values=with_values)
+    return await job_views.step_details(jobs, job_id, seq, with_values=with_values)
 
 
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
@@ -161,13 +162,13 @@ async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
 
 
 _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
-    "flows": lambda jobs, *_: store_jobs.flows(jobs),
+    "flows": lambda jobs, *_: job_views.flows(jobs),
     "jobs": _jobs,
     "job": _job,
     "values": _values,
     "step": _step,
-    "engines": lambda jobs, *_: store_jobs.engines(jobs),
-    "schedules": lambda jobs, *_: store_jobs.schedules(jobs),
+    "engines": lambda jobs, *_: job_views.engines(jobs),
+    "schedules": lambda jobs, *_: job_views.schedules(jobs),
     "types": lambda jobs, *_: store_entities.types(jobs.link),
     "entities": _entities,
     "entity": _entity,

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from holon_actors import Engine, flow, flows
 from holon_actors.durable import JobPaused
-from holon_actors.durable.checking import check_job
+from holon_actors.durable.host.checking import check_job
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.referee import Referee
 

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from holon_actors import flows
-from holon_actors.durable import values
-from holon_actors.durable.current import current_engine
+from holon_actors.durable.codec import values
+from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import FINISHED, Head, Lease, Record
 

@@ -8,7 +8,8 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors import ConfigError, Engine, flow, flows, needs, resource
-from holon_actors.durable import DurableEngine, link, served
+from holon_actors.durable import DurableEngine, served
+from holon_actors.durable.connection import store_connection
 from holon_actors.errors import NotFound
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
 from holon_actors.integrations.http import client as clients
@@ -177,7 +178,7 @@ async def test_a_call_without_a_key_is_not_retried_if_its_job_may_be_stored(monk
         HttpClient(server.address) as client,
     ):
         with monkeypatch.context() as patch:
-            patch.setattr(link, "UNAVAILABLE_S", 0.05)
+            patch.setattr(store_connection, "UNAVAILABLE_S", 0.05)
             patch.setattr(type(engine._store), "commit", fail)
             with pytest.raises(HttpCallError, match="may have stored") as unsure:
                 await client.call("order", 5, timeout=60)

@@ -8,8 +8,9 @@ from uuid import uuid4
 import pytest
 
 from holon_actors import ConfigError, flow, flows
-from holon_actors.durable import DurableEngine, link
-from holon_actors.durable.job_store import JobStore
+from holon_actors.durable import DurableEngine
+from holon_actors.durable.connection import store_connection
+from holon_actors.durable.client.job_store import JobStore
 from holon_actors.integrations.redis import RedisStreamConsumer
 from holon_actors.serving.jobs import job_id_of
 from holon_actors.storage.store import StoreFailure
@@ -65,7 +66,7 @@ async def test_an_outage_of_the_store_is_no_attempt(redis_url, client, monkeypat
     stream, engine = uuid4().hex, DurableEngine(":memory:")
     async with consumer(redis_url, stream, engine, max_attempts=1) as running:
         with monkeypatch.context() as patch:
-            patch.setattr(link, "UNAVAILABLE_S", 0.05)
+            patch.setattr(store_connection, "UNAVAILABLE_S", 0.05)
             patch.setattr(type(engine._store), "commit", fail)
             await client.xadd(stream, {"data": "1"})
             await until(lambda: running._session.intake.resting and not running.ready)

@@ -11,10 +11,10 @@ import pytest
 
 from holon_actors import flows
 from holon_actors.durable import Schedule
+from holon_actors.durable.admin import job_search
 from holon_actors.errors import ConfigError
 from holon_actors.storage.addresses import store_at
 from holon_actors.viz import Dashboard
-from holon_actors.viz.dashboard import store_search
 from holon_actors.viz.dashboard.routes import Request, Shown
 from holon_actors.viz.dashboard.store_views import api
 from tests.durable.kit import durable, simulated
@@ -221,8 +221,8 @@ async def test_an_unreachable_store_is_reported_at_once_and_recovers(world):
 @pytest.mark.parametrize("listed_max", [2_000, 5])
 @simulated
 async def test_the_pages_of_a_search_have_each_match_once(world, monkeypatch, listed_max):
-    monkeypatch.setattr(store_search, "LISTED_MAX", listed_max)
-    monkeypatch.setattr(store_search, "TESTED_MAX", 70)
+    monkeypatch.setattr(job_search, "LISTED_MAX", listed_max)
+    monkeypatch.setattr(job_search, "TESTED_MAX", 70)
     store = world.sim.store()
     await fill(store, 130, retention_s=3600)
     await fill(store, 60, first=130)
@@ -251,8 +251,8 @@ async def test_ids_are_found_whatever_their_length_and_characters(world):
 
 @simulated
 async def test_pages_read_as_many_rows_with_many_jobs_as_with_few(world, monkeypatch):
-    monkeypatch.setattr(store_search, "LISTED_MAX", 100)
-    monkeypatch.setattr(store_search, "TESTED_MAX", 60)
+    monkeypatch.setattr(job_search, "LISTED_MAX", 100)
+    monkeypatch.setattr(job_search, "TESTED_MAX", 60)
     store, costs = Counted(world.sim.store()), []
     page = Page(store)
     await fill(store, 110, first=90_000_000)

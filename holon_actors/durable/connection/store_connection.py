@@ -11,6 +11,7 @@ from contextvars import Context, copy_context
 from dataclasses import dataclass
 
 from holon_actors.actors.system import is_simulated
+from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
@@ -18,7 +19,7 @@ from holon_actors.storage.store import Range, Row, Snapshot, Store, StoreFailure
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loop_clock import precise_clock
 
-__all__ = ["POLL_S", "StoreClock", "StoreLink"]
+__all__ = ["POLL_S", "StoreLink"]
 
 POLL_S = 0.2  # between two looks at what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method gives up
@@ -26,44 +27,8 @@ _BATCH_WRITES = 1_000
 _BATCH_BYTES = 16 << 20
 _HALVED_MIN = 16  # writes
 _PAGE = 1_000  # rows
-_DRIFT = 1e-3  # by which two clocks may differ, in seconds per second
-_SLEW = 0.1  # the same, while a time daemon corrects one of them
-_SLEW_MAX_S = 1.0
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-class StoreClock:
-    """The store's time between two reads. It lies between a lower and an upper bound, as it is not
-    known at which moment of a read the store has looked at its clock.
-    """
-
-    def __init__(self) -> None:
-        self._least = self._most = 0.0  # the store's time minus the local time
-        self._at: float | None = None
-
-    def observe(self, began: float, ended: float, now: float) -> None:
-        """Take in the time `now` of a read that took from `began` to `ended`, by local time."""
-        least, most = now - ended, now - began + (ended - began) * _SLEW
-        if self._at is not None:
-            drift = abs(ended - self._at) * _DRIFT
-            tighter = max(least, self._least - drift), min(most, self._most + self.margin(ended))
-            if tighter[0] <= tighter[1]:  # else one of the clocks was set
-                least, most = tighter
-        self._least, self._most, self._at = least, most, ended
-
-    def earliest(self, local: float) -> float:
-        """Return a time that the store's clock has reached."""
-        return local + self._least
-
-    def latest(self, local: float) -> float:
-        """Return a time that the store's clock has not passed, if both clocks have one speed."""
-        return local + self._most
-
-    def margin(self, local: float) -> float:
-        """Return by how much the store's clock may be past `latest`, if they have not."""
-        elapsed = 0.0 if self._at is None else local - self._at
-        return -elapsed if elapsed < 0 else max(min(elapsed * _SLEW, _SLEW_MAX_S), elapsed * _DRIFT)
 
 
 @dataclass(slots=True)

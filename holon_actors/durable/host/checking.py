@@ -9,15 +9,15 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable import values
-from holon_actors.durable.host.journal import read_records
-from holon_actors.durable.link import StoreLink
+from holon_actors.durable.client.records import read_records
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.stored_errors import dump_error
+from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.matching import Pause, Start
 from holon_actors.durable.replay.program import Ended, Program, pause_for
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, JobInput, Record
-from holon_actors.durable.stored_errors import dump_error
 from holon_actors.flows import Flow, FlowInputError, active_probe
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.runtime import Engine

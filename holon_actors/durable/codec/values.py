@@ -23,7 +23,7 @@ from holon_transports.codec.stored import (
     extension,
 )
 
-from holon_actors.durable.stored_errors import (
+from holon_actors.durable.codec.stored_errors import (
     FORMAT,
     check_format,
     dump_error,

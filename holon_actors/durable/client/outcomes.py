@@ -11,8 +11,8 @@ from contextvars import Context
 from itertools import count
 
 from holon_actors.distributed.errors import JobNotFound
-from holon_actors.durable import idling
-from holon_actors.durable.link import POLL_S, StoreLink
+from holon_actors.durable.connection import idling
+from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
 from holon_actors.durable.rows.peers import Peers

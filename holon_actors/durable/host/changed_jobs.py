@@ -1,50 +1,25 @@
-"""What an engine does now and then: deletes what has expired, and continues paused jobs."""
+"""Continues the jobs that are paused because their flow has changed, once the code matches."""
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.checking import check_job
-from holon_actors.durable.host.unreadable import Unreadable
-from holon_actors.durable.idling import Idle
-from holon_actors.durable.link import StoreLink
+from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import Head, pack, unpack
-from holon_actors.storage.store import Range, Write
+from holon_actors.durable.rows.layouts import Head, unpack
+from holon_actors.storage.store import Range
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
 
-__all__ = ["ChangedJobs", "delete_expired", "expiry_of"]
+__all__ = [
+    "ChangedJobs",
+]
 
-_EXPIRED = 200  # in one batch
 _EVERY_S = 1.0
 _LATE_S = 30.0  # by which the commit of a pause may follow its time
-
-
-def expiry_of(key: bytes, at: float) -> tuple[bytes, bytes]:
-    """Return the row that has the row `key` deleted at a time."""
-    return keys.EXPIRIES + keys.time(at) + b"r" + key, pack()
-
-
-async def delete_expired(link: StoreLink, unreadable: Unreadable) -> float | Idle:
-    """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
-    snapshot = await link.read([keys.until(keys.EXPIRIES, link.now(), _EXPIRED)], patient=True)
-    (rows,), at = snapshot.rows, len(keys.EXPIRIES) + 8
-    writes = [
-        Write(row.key, row.stamp, link.stamp(), None, deletes=[row.key[at + 1 :]])
-        for row in rows
-        if row.key[at : at + 1] == b"r"
-    ]
-    jobs = [keys.head(unpack(row.value)[0]) for row in rows if row.key[at : at + 1] == b"j"]
-    for row in await link.get(jobs, patient=True):
-        job = unreadable.job_of(row)
-        if job and job.head.expires_at is not None and job.head.expires_at <= snapshot.now + 1e-5:
-            writes.append(job.deletion(link.stamp()))
-    applied = await asyncio.gather(*(link.write(write, patient=True) for write in writes))
-    return 0.0 if len(rows) == _EXPIRED and any(applied) else Idle(_EVERY_S, timers=[keys.EXPIRIES])
 
 
 class ChangedJobs:

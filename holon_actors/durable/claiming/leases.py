@@ -13,15 +13,15 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.system import is_simulated
-from holon_actors.durable.host import processes
-from holon_actors.durable.idling import Idle, Renewal
+from holon_actors.durable.claiming import processes
+from holon_actors.durable.connection.idling import Idle, Renewal
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Lease, unpack
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
 
 __all__ = ["Leases"]
 

@@ -8,32 +8,24 @@ import asyncio
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.host.journal import read_records
-from holon_actors.durable.idling import Idle
-from holon_actors.durable.link import POLL_S, StoreLink
+from holon_actors.durable.client.records import records_to_stop
+from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.connection.store_connection import POLL_S
 from holon_actors.durable.rows import decisions, keys
 from holon_actors.durable.rows.job_rows import INBOX_SIGNALS
-from holon_actors.durable.rows.layouts import FINISHED, Head, Record, unpack
-from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.rows.layouts import FINISHED, unpack
 from holon_actors.storage.store import Range, Row, Write
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
 
-__all__ = ["Poller", "records_to_stop"]
+__all__ = [
+    "Poller",
+]
 
 _SIGNALS = 256  # in one poll
 _CLAIMS = 256
 _IDLE = Idle(POLL_S, timers=[keys.SIGNALS], watches_leases=True)
-
-
-async def records_to_stop(
-    link: StoreLink, head: Head, peers: Peers, *, patient: bool = False
-) -> list[Record] | None:
-    """Return the records of a cancelled job if no engine could run its `finally` blocks."""
-    if head.status != "paused" or peers.has(head.flow):
-        return None
-    return await read_records(link, head.id, results=False, patient=patient)
 
 
 class Poller:

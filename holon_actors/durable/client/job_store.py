@@ -10,17 +10,16 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from holon_actors.distributed.reports import JobInfo
-from holon_actors.durable import values
-from holon_actors.durable.host.journal import read_records
-from holon_actors.durable.host.polling import records_to_stop
-from holon_actors.durable.host.unreadable import Unreadable
-from holon_actors.durable.host.upkeep import expiry_of
-from holon_actors.durable.link import StoreLink
-from holon_actors.durable.new_jobs import NewJob
-from holon_actors.durable.outcomes import Outcomes, not_found
-from holon_actors.durable.reports import DurableJobDetails, InvalidEvent, info_of, steps_of
+from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.client.outcomes import Outcomes, not_found
+from holon_actors.durable.client.records import read_records, records_to_stop
+from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, info_of, steps_of
+from holon_actors.durable.client.unreadable import Unreadable
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.stored_errors import error_traceback
+from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.rows import decisions, keys
-from holon_actors.durable.rows.job_rows import INBOX_SIGNALS, JobRows
+from holon_actors.durable.rows.job_rows import INBOX_SIGNALS, JobRows, expiry_of
 from holon_actors.durable.rows.layouts import (
     FINISHED,
     STATUSES,
@@ -32,14 +31,13 @@ from holon_actors.durable.rows.layouts import (
     unpack,
 )
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.schedules.stored import key_of
-from holon_actors.durable.schedules.times import schedule_of
-from holon_actors.durable.stored_errors import error_traceback
+from holon_actors.durable.rows.schedule_layouts import key_of
+from holon_actors.durable.rows.schedule_times import schedule_of
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import ABSENT, Range, Row, Store, Write
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
 
 __all__ = ["JobStore"]
 

@@ -14,8 +14,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Child, OneForOne, Supervisor
-from holon_actors.durable.idling import Cancellable, Idle, park
-from holon_actors.durable.link import POLL_S, StoreLink
+from holon_actors.durable.connection.idling import Cancellable, Idle, park
+from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
 
 __all__ = ["DurableSupervisor", "Duty"]
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from heapq import merge
 from itertools import islice
 
-from holon_actors.durable.job_store import JobStore
+from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import STATUSES, Head, unpack
 from holon_actors.storage.store import Range

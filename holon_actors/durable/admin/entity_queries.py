@@ -13,13 +13,13 @@ from typing import Any
 from holon_transports.errors import CodecError
 
 from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
+from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.host import types_of
-from holon_actors.durable.entities.json_messages import Plain, plain_message, plain_of
 from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.states import EntityType, plain_state
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.link import StoreLink
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import (
     EMPTY_HEADS,

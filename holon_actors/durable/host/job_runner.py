@@ -11,22 +11,23 @@ from functools import partial
 from typing import Any
 
 from holon_actors.actors.system import is_simulated
-from holon_actors.durable.host.children import UnknownChildren
-from holon_actors.durable.host.duties import Duty
+from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.limits import Limits, Slots
+from holon_actors.durable.claiming.polling import Poller
+from holon_actors.durable.claiming.unknown_children import UnknownChildren
+from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.client.unreadable import Unreadable
+from holon_actors.durable.connection.periodic_tasks import Duty
+from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
+from holon_actors.durable.host.changed_jobs import ChangedJobs
+from holon_actors.durable.host.cleanup import delete_expired
 from holon_actors.durable.host.job_run import JobRun
-from holon_actors.durable.host.leases import Leases
-from holon_actors.durable.host.limits import Limits, Slots
-from holon_actors.durable.host.polling import Poller
-from holon_actors.durable.host.registry import Registry
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.thread_limits import ThreadLimit
 from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.host.unreadable import Unreadable
-from holon_actors.durable.host.upkeep import ChangedJobs, delete_expired
-from holon_actors.durable.link import POLL_S, StoreLink
-from holon_actors.durable.new_jobs import NewJob
 from holon_actors.durable.replay.calls import Step
+from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import Head, Outcome

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.idling import Idle
+from holon_actors.durable.connection.idling import Idle
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import unpack
 from holon_actors.storage.store import Range
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.host import Host
+    from holon_actors.durable.host.job_runner import Host
 
 __all__ = ["UnknownChildren"]
 

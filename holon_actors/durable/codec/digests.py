@@ -30,7 +30,7 @@ from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter_for
 from msgpack import ExtType, Packer
 
-from holon_actors.durable.code_names import names_in
+from holon_actors.durable.codec.code_names import names_in
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
 from holon_actors.flows.schema import ExternalInput

@@ -8,8 +8,8 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable import values
-from holon_actors.durable.digests import input_digest, value_digest
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.digests import input_digest, value_digest
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows, child_nonce

@@ -8,7 +8,7 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import Any
 
-from holon_actors.durable.link import POLL_S, StoreLink
+from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
 from holon_actors.durable.replay.calls import Limit, Permit
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import pack, unpack

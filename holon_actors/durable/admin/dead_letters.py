@@ -10,8 +10,9 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from holon_actors.durable.entities.json_messages import Plain, plain_message, plain_of
-from holon_actors.durable.link import StoreLink
+from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
+from holon_actors.durable.codec.stored_errors import error_text, error_traceback
+from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.entity_layouts import (
     DEAD_LETTERS,
@@ -21,7 +22,6 @@ from holon_actors.durable.rows.entity_layouts import (
     Submitted,
 )
 from holon_actors.durable.rows.layouts import Head, JobInput
-from holon_actors.durable.stored_errors import error_text, error_traceback
 from holon_actors.storage.store import Range, Row, Write
 
 __all__ = [

@@ -23,7 +23,7 @@ from holon_transports import CodecError
 from holon_transports.codec import dumps, loads
 from holon_transports.codec.stored import Extensions, decode, encode, extension
 
-from holon_actors.durable.error_classes import (
+from holon_actors.durable.codec.error_classes import (
     STAND_IN,
     allow_attribute_types,
     find_class,
@@ -49,7 +49,7 @@ _ERRORS_MAX = 1000
 _DEPTH_MAX = 8
 
 _RECORD = "_holon_stored"  # in a restored exception: the record that it was made from
-_OWN_FILES = str(Path(__file__).parents[1]) + os.sep
+_OWN_FILES = str(Path(__file__).parents[2]) + os.sep
 _TRACE_NOTE = "Original traceback (most recent call last):\n"
 _NOT_ATTRIBUTES = frozenset({_RECORD, "__notes__", "__suppress_context__", "__weakref__"})
 _BUILT_IN_SKIPPED = frozenset({"obj", "message", "exceptions"})

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.durable.link import StoreLink
+from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Record
 from holon_actors.storage.store import Range

@@ -8,10 +8,12 @@ from typing import Any
 
 from holon_actors.distributed.reports import JobInfo
 from holon_actors.durable.rows.layouts import FINISHED, Head, Record
+from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DurableJobDetails", "InvalidEvent", "StepInfo", "info_of", "steps_of"]
 
 
+@wire_named("holon_actors.durable.reports.StepInfo")
 @dataclass(frozen=True, slots=True)
 class StepInfo:
     """A step, a wait or a child of a job. Times are Unix timestamps in seconds."""
@@ -27,6 +29,7 @@ class StepInfo:
     child: str | None = None  # the id of a child job
 
 
+@wire_named("holon_actors.durable.reports.InvalidEvent")
 @dataclass(frozen=True, slots=True)
 class InvalidEvent:
     """An event that was set aside, because it is not valid for the type that the job waits for."""
@@ -37,6 +40,7 @@ class InvalidEvent:
     sent_at: float
 
 
+@wire_named("holon_actors.durable.reports.DurableJobDetails")
 @dataclass(frozen=True, slots=True)
 class DurableJobDetails:
     """A durable job and its steps."""

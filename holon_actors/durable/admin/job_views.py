@@ -7,10 +7,13 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from holon_actors.durable.entities.dead_letters import count_letters
-from holon_actors.durable.entities.json_messages import plain_of
+from holon_actors.durable.admin.dead_letters import count_letters
+from holon_actors.durable.admin.job_search import Search, find_jobs
+from holon_actors.durable.admin.plain_values import plain_of
+from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.schedule_reports import read_schedules
+from holon_actors.durable.codec.stored_errors import error_traceback
 from holon_actors.durable.entities.placement import Hosts
-from holon_actors.durable.job_store import JobStore
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import (
     FINISHED,
@@ -24,10 +27,8 @@ from holon_actors.durable.rows.layouts import (
     unpack,
 )
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.schedules.stored import OFFER, read_schedules
-from holon_actors.durable.stored_errors import error_traceback
+from holon_actors.durable.rows.schedule_layouts import OFFER
 from holon_actors.storage.store import Row
-from holon_actors.viz.dashboard.store_search import Search, find_jobs
 
 __all__ = [
     "COUNT_MAX",

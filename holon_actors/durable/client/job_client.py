@@ -14,16 +14,16 @@ from typing import Any, Generic, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.distributed.client.job import Progress
 from holon_actors.distributed.reports import JobInfo
-from holon_actors.durable import values
+from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.new_jobs import check_id, new_job
+from holon_actors.durable.client.outcomes import Ending
+from holon_actors.durable.client.reports import DurableJobDetails, info_of
+from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.stored_errors import load_error
 from holon_actors.durable.errors import JobPaused
-from holon_actors.durable.host.registry import Registry
-from holon_actors.durable.job_store import JobStore
-from holon_actors.durable.new_jobs import check_id, new_job
-from holon_actors.durable.outcomes import Ending
-from holon_actors.durable.reports import DurableJobDetails, info_of
+from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows.layouts import FINISHED, STATUSES, Head
-from holon_actors.durable.schedules.stored import ScheduleInfo, read_schedules
-from holon_actors.durable.stored_errors import load_error
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.runtime.options import PriorityLevel, level_of

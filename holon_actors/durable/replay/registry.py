@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from holon_actors.durable import values
-from holon_actors.durable.code_names import names_in
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head

@@ -1,0 +1,155 @@
+"""Checks the unfinished jobs of a store against new code, without changing the store."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from contextlib import aclosing
+from contextvars import copy_context
+from dataclasses import dataclass
+from heapq import merge
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.host.checking import check_job
+from holon_actors.durable.replay.registry import Registry
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.layouts import FINISHED, STATUSES, Head, unpack
+from holon_actors.durable.rows.peers import Peers
+from holon_actors.flows.requirements import labels_of
+from holon_actors.runtime import Engine
+from holon_actors.serving.catalog import Catalog, Flows
+from holon_actors.storage.addresses import store_at
+from holon_actors.storage.store import Range, Store
+from holon_actors.util.wire_names import wire_named
+
+if TYPE_CHECKING:
+    import os
+
+    from holon_actors.durable.schedules.schedule import Schedule
+
+__all__ = [
+    "CheckReport",
+    "JobProblem",
+    "check_jobs",
+]
+
+_UNFINISHED = tuple(status for status in STATUSES if status not in FINISHED)
+_PAGE = 1_000  # jobs
+_AT_ONCE = 16  # jobs in memory
+_PROBE_S = 1.0  # between two looks at whether the store still responds
+
+
+@wire_named("holon_actors.durable.inspection.JobProblem")
+@dataclass(frozen=True, slots=True)
+class JobProblem:
+    """A job that would not continue. `reason` is that of `JobPaused`, or "flow-missing"."""
+
+    id: str
+    flow: str
+    version: str | None
+    status: str
+    reason: str
+    step: str | None
+    detail: str
+
+
+@wire_named("holon_actors.durable.inspection.CheckReport")
+@dataclass(frozen=True, slots=True)
+class CheckReport:
+    """The number of unfinished jobs that were replayed, and those that would not continue."""
+
+    checked: int
+    problems: list[JobProblem]
+
+
+async def check_jobs(
+    store: str | os.PathLike[str] | Store, flows: Flows, schedules: Iterable[Schedule] = ()
+) -> CheckReport:
+    """Replay all unfinished jobs of a store, as if `flows` were the only code: a job runs on its
+    own version, or else on the last one. It runs only pure steps, and writes nothing.
+
+    Raises `StoreUnavailable`, and `ConfigError` if the store does not exist or cannot be used.
+    """
+    served, schedules = list(Catalog(flows)), list(schedules)
+    all_flows = [each.flow for each in served] + [each.flow for each in schedules]
+    registry = Registry((), {label for flow in all_flows for label in labels_of(flow)})
+    for each in served:
+        registry.add(each.name, each.flow)
+    for schedule in schedules:
+        registry.adopt(schedule.flow, schedule.name)
+    registry.find_fallbacks()
+    opened = store_at(store, create=False)
+    jobs, checked, problems = JobStore(opened, 0.0), 0, list[JobProblem]()
+    try:
+        async with Engine() as engine, aclosing(_unfinished(jobs)) as pages:
+            async for heads in pages:
+                problems += await _check_page(jobs.link, engine, registry, heads)
+                checked += len(heads)
+    finally:
+        if opened is not store:
+            opened.close()
+    return CheckReport(checked, problems)
+
+
+async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
+    """Yield the unfinished jobs in pages. A page is one snapshot of all statuses of a flow, so a
+    job that changes its status meanwhile is neither missed nor repeated.
+    """
+    link = jobs.link
+    async with link.time_limit():
+        lists = await jobs.lists(_UNFINISHED)
+    starts = [keys.listed(status) for status in _UNFINISHED]
+    names = {each[len(start) :] for each in lists for start in starts if each.startswith(start)}
+    for name in sorted(names):
+        prefixes, after = [start + name for start in starts], b""
+        while True:
+            async with link.time_limit():
+                found = await link.read([Range(p + after, keys.after(p), _PAGE) for p in prefixes])
+                ordered = [
+                    [(row.key[len(prefix) :], row.value) for row in rows]
+                    for prefix, rows in zip(prefixes, found.rows, strict=True)
+                ]
+                page = list(islice(merge(*ordered), _PAGE))
+                rows = await link.get([keys.head(unpack(value)[0]) for _, value in page])
+            heads = (Head.of(row.value) for row in rows if row is not None)
+            yield [head for head in heads if head.status not in FINISHED]
+            if len(page) < _PAGE:
+                break
+            after = page[-1][0] + b"\x00"
+
+
+async def _check_page(
+    link: StoreLink, engine: Engine, registry: Registry, heads: Sequence[Head]
+) -> list[JobProblem]:
+    found: dict[str, JobProblem | None] = {}
+    pending = iter(heads)
+
+    async def check() -> None:
+        for head in pending:
+            found[head.id] = await _problem_of(link, engine, registry, head)
+
+    checks = [link.loop.create_task(check()) for _ in range(_AT_ONCE)]
+    try:
+        while (await asyncio.wait(checks, timeout=_PROBE_S))[1]:
+            async with link.time_limit():  # a pure step may take any time, but a read may not
+                await link.read([])
+        await asyncio.gather(*checks)
+    finally:
+        for task in checks:
+            task.cancel()
+        await asyncio.gather(*checks, return_exceptions=True)
+    return [problem for head in heads if (problem := found[head.id]) is not None]
+
+
+async def _problem_of(
+    link: StoreLink, engine: Engine, registry: Registry, head: Head
+) -> JobProblem | None:
+    job = head.id, head.flow, head.version, head.status
+    flow = registry.flow_of(head, Peers())
+    if flow is None:
+        return JobProblem(*job, "flow-missing", None, f"there is no flow {head.flow!r}")
+    pause = await check_job(link, engine, flow, head, copy_context())
+    return None if pause is None else JobProblem(*job, pause.reason, pause.step, pause.detail)

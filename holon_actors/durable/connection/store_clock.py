@@ -1,0 +1,42 @@
+"""Estimates the time of a store's clock between two reads."""
+
+from __future__ import annotations
+
+__all__ = ["StoreClock"]
+
+_DRIFT = 1e-3  # by which two clocks may differ, in seconds per second
+_SLEW = 0.1  # the same, while a time daemon corrects one of them
+_SLEW_MAX_S = 1.0
+
+
+class StoreClock:
+    """The store's time between two reads. It lies between a lower and an upper bound, as it is not
+    known at which moment of a read the store has looked at its clock.
+    """
+
+    def __init__(self) -> None:
+        self._least = self._most = 0.0  # the store's time minus the local time
+        self._at: float | None = None
+
+    def observe(self, began: float, ended: float, now: float) -> None:
+        """Take in the time `now` of a read that took from `began` to `ended`, by local time."""
+        least, most = now - ended, now - began + (ended - began) * _SLEW
+        if self._at is not None:
+            drift = abs(ended - self._at) * _DRIFT
+            tighter = max(least, self._least - drift), min(most, self._most + self.margin(ended))
+            if tighter[0] <= tighter[1]:  # else one of the clocks was set
+                least, most = tighter
+        self._least, self._most, self._at = least, most, ended
+
+    def earliest(self, local: float) -> float:
+        """Return a time that the store's clock has reached."""
+        return local + self._least
+
+    def latest(self, local: float) -> float:
+        """Return a time that the store's clock has not passed, if both clocks have one speed."""
+        return local + self._most
+
+    def margin(self, local: float) -> float:
+        """Return by how much the store's clock may be past `latest`, if they have not."""
+        elapsed = 0.0 if self._at is None else local - self._at
+        return -elapsed if elapsed < 0 else max(min(elapsed * _SLEW, _SLEW_MAX_S), elapsed * _DRIFT)

@@ -1,0 +1,35 @@
+"""Deletes the jobs and rows whose retention has expired."""
+
+from __future__ import annotations
+
+import asyncio
+
+from holon_actors.durable.client.unreadable import Unreadable
+from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.layouts import unpack
+from holon_actors.storage.store import Write
+
+__all__ = ["delete_expired"]
+
+_EXPIRED = 200  # in one batch
+_EVERY_S = 1.0
+
+
+async def delete_expired(link: StoreLink, unreadable: Unreadable) -> float | Idle:
+    """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
+    snapshot = await link.read([keys.until(keys.EXPIRIES, link.now(), _EXPIRED)], patient=True)
+    (rows,), at = snapshot.rows, len(keys.EXPIRIES) + 8
+    writes = [
+        Write(row.key, row.stamp, link.stamp(), None, deletes=[row.key[at + 1 :]])
+        for row in rows
+        if row.key[at : at + 1] == b"r"
+    ]
+    jobs = [keys.head(unpack(row.value)[0]) for row in rows if row.key[at : at + 1] == b"j"]
+    for row in await link.get(jobs, patient=True):
+        job = unreadable.job_of(row)
+        if job and job.head.expires_at is not None and job.head.expires_at <= snapshot.now + 1e-5:
+            writes.append(job.deletion(link.stamp()))
+    applied = await asyncio.gather(*(link.write(write, patient=True) for write in writes))
+    return 0.0 if len(rows) == _EXPIRED and any(applied) else Idle(_EVERY_S, timers=[keys.EXPIRIES])
