@@ -17,26 +17,26 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
     from holon_actors.distributed.client.client import CoordinatorClient as CoordinatorClient
     from holon_actors.distributed.client.job import Job as Job
-    from holon_actors.distributed.client.job import Progress as Progress
     from holon_actors.distributed.coordinator.coordinator import Coordinator as Coordinator
     from holon_actors.distributed.coordinator.replicated_store import Consensus as Consensus
     from holon_actors.distributed.errors import CoordinatorUnreachable as CoordinatorUnreachable
     from holon_actors.distributed.errors import InputTooLarge as InputTooLarge
-    from holon_actors.distributed.errors import JobCancelled as JobCancelled
-    from holon_actors.distributed.errors import JobError as JobError
-    from holon_actors.distributed.errors import JobNotFound as JobNotFound
-    from holon_actors.distributed.errors import JobTimeout as JobTimeout
     from holon_actors.distributed.errors import NotPartitionable as NotPartitionable
     from holon_actors.distributed.errors import NoWorkers as NoWorkers
     from holon_actors.distributed.errors import PoisonTask as PoisonTask
     from holon_actors.distributed.raft_store import RaftStore as RaftStore
     from holon_actors.distributed.reports import JobDetails as JobDetails
-    from holon_actors.distributed.reports import JobInfo as JobInfo
     from holon_actors.distributed.reports import JobTrace as JobTrace
     from holon_actors.distributed.reports import LogLine as LogLine
     from holon_actors.distributed.reports import WorkerShare as WorkerShare
     from holon_actors.distributed.scheduling import SchedulingSettings as SchedulingSettings
     from holon_actors.distributed.worker.worker import Worker as Worker
+    from holon_actors.jobs import JobCancelled as JobCancelled
+    from holon_actors.jobs import JobError as JobError
+    from holon_actors.jobs import JobInfo as JobInfo
+    from holon_actors.jobs import JobNotFound as JobNotFound
+    from holon_actors.jobs import JobTimeout as JobTimeout
+    from holon_actors.jobs import Progress as Progress
 
 
 def __getattr__(name: str) -> object:

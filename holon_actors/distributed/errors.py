@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.errors import HolonError
+from holon_actors.jobs import JobCancelled, JobError, JobNotFound, JobTimeout
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -19,11 +19,6 @@ __all__ = [
 ]
 
 
-@wire_named("holon_actors.distributed.errors.JobError")
-class JobError(HolonError):
-    """Base class of job errors."""
-
-
 @wire_named("holon_actors.distributed.errors.NoWorkers")
 class NoWorkers(JobError, ConnectionError):
     """No worker that serves the flow was reachable in time. No task has run since."""
@@ -37,21 +32,6 @@ class CoordinatorUnreachable(JobError, ConnectionError):
 @wire_named("holon_actors.distributed.errors.PoisonTask")
 class PoisonTask(JobError, RuntimeError):
     """A task has crashed so many workers that it is no longer retried."""
-
-
-@wire_named("holon_actors.distributed.errors.JobTimeout")
-class JobTimeout(JobError, TimeoutError):
-    """The job did not finish in time and was stopped."""
-
-
-@wire_named("holon_actors.distributed.errors.JobCancelled")
-class JobCancelled(JobError, RuntimeError):
-    """The job was cancelled, by this client or by another one."""
-
-
-@wire_named("holon_actors.distributed.errors.JobNotFound")
-class JobNotFound(JobError, LookupError):
-    """No job has this ID. It may have finished and expired."""
 
 
 @wire_named("holon_actors.distributed.errors.JobNotKept")

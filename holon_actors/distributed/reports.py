@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.actors import message
+from holon_actors.jobs import JobInfo
 
 __all__ = [
     "DescribeJob",
@@ -18,23 +19,6 @@ __all__ = [
     "WorkerInfo",
     "WorkerShare",
 ]
-
-
-@message(name="holon.work.JobInfo")
-class JobInfo:
-    """A summary of a coordinator's job. Times are Unix timestamps in seconds."""
-
-    id: str
-    flow: str
-    status: str  # "running", "done", "failed" or "cancelled"
-    done: int  # tasks
-    total: int | None  # None while the end of the input is unknown
-    priority: int = 0
-    durable: bool = False  # it was submitted; others end with their client
-    accepted_at: float = 0.0
-    finished_at: float | None = None
-    retries: int = 0  # tasks that were given to another worker, as theirs had died
-    error: str = ""
 
 
 @message(name="holon.work.WorkerShare")

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from holon_actors.distributed.errors import JobError
+from holon_actors.jobs import JobError
 
 __all__ = ["joined_tables", "library_of", "sliced_table", "table_bytes"]
 

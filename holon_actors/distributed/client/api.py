@@ -16,7 +16,7 @@ from holon_actors.distributed.client.input_check import (
     check_reduce,
     check_wait,
 )
-from holon_actors.distributed.client.job import Job, Progress
+from holon_actors.distributed.client.job import Job
 from holon_actors.distributed.client.log_reader import LogReader
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.opening import send_job
@@ -24,13 +24,13 @@ from holon_actors.distributed.client.reducers import Reduce, name_of
 from holon_actors.distributed.client.results import result_of
 from holon_actors.distributed.client.sources import source_of
 from holon_actors.distributed.client.targets import target_of
-from holon_actors.distributed.errors import JobNotFound
 from holon_actors.distributed.messages import EACH, PROTOCOL, CancelJob, OpenJob
 from holon_actors.distributed.nested_jobs import current_nesting
-from holon_actors.distributed.reports import DescribeJob, DescribeJobs, JobDetails, JobInfo, LogLine
+from holon_actors.distributed.reports import DescribeJob, DescribeJobs, JobDetails, LogLine
 from holon_actors.flows import current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.task_output import current_output
+from holon_actors.jobs import JobInfo, JobNotFound, Progress
 from holon_actors.trace_context import current_trace
 
 __all__ = ["JobApi"]

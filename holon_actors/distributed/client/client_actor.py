@@ -17,7 +17,7 @@ from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
 from holon_actors.actors.remote.remote_ref import sends_copies
 from holon_actors.distributed.client.open_job import OpenedJob
-from holon_actors.distributed.errors import CoordinatorUnreachable, JobError, JobTimeout
+from holon_actors.distributed.errors import CoordinatorUnreachable
 from holon_actors.distributed.messages import (
     PROTOCOL,
     CancelJob,
@@ -35,6 +35,7 @@ from holon_actors.distributed.nested_jobs import current_nesting, waiting_for_jo
 from holon_actors.distributed.packed import Packed, owned
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import NotLeading
+from holon_actors.jobs import JobError, JobTimeout
 from holon_actors.serving import OutcomeUnknown
 from holon_actors.util.random_source import RandomSource
 

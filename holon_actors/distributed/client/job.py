@@ -3,24 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Generator
-from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.distributed.client.client_actor import Contact
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.results import result_of
-from holon_actors.util.wire_names import wire_named
+from holon_actors.jobs import Progress
 
 __all__ = ["Job", "Progress"]
-
-
-@wire_named("holon_actors.distributed.client.job.Progress")
-@dataclass(frozen=True, slots=True)
-class Progress:
-    """A job's progress, in tasks. `total` is None while the length of the input is unknown."""
-
-    done: int
-    total: int | None
 
 
 class Job:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import reduce as fold
 from typing import Any
 
-from holon_actors.distributed.errors import JobError
+from holon_actors.jobs import JobError
 
 __all__ = ["Reduce", "applied", "known_by_name", "name_of"]
 

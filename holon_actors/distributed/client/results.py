@@ -10,10 +10,10 @@ from typing import Any
 from holon_actors.distributed.client.client_actor import Contact
 from holon_actors.distributed.client.open_job import AtWorker, OpenedJob
 from holon_actors.distributed.client.reducers import applied, known_by_name
-from holon_actors.distributed.errors import JobError
 from holon_actors.distributed.kept import ReadKept
 from holon_actors.distributed.packed import unpack
 from holon_actors.distributed.slices import joining
+from holon_actors.jobs import JobError
 
 __all__ = ["result_of"]
 

@@ -16,7 +16,8 @@ from holon_actors.distributed.coordinator.job_table import StoredJob
 from holon_actors.distributed.coordinator.job_times import JobTimes
 from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.messages import JobEnded
-from holon_actors.distributed.reports import JobDetails, JobInfo, JobPage, JobTrace
+from holon_actors.distributed.reports import JobDetails, JobPage, JobTrace
+from holon_actors.jobs import JobInfo
 
 __all__ = ["JobReports"]
 

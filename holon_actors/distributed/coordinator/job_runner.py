@@ -33,12 +33,7 @@ from holon_actors.distributed.coordinator.kept_reads import KeptReads
 from holon_actors.distributed.coordinator.retention import Retention
 from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
-from holon_actors.distributed.errors import (
-    JobError,
-    JobNotFound,
-    JobNotKept,
-    JobTimeout,
-)
+from holon_actors.distributed.errors import JobNotKept
 from holon_actors.distributed.messages import (
     AddInput,
     BatchCrashed,
@@ -64,6 +59,7 @@ from holon_actors.distributed.scheduling import (
     Scheduler,
     SchedulingSettings,
 )
+from holon_actors.jobs import JobError, JobNotFound, JobTimeout
 from holon_actors.serving import OutcomeUnknown, ServerDraining
 from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text
 
