@@ -37,6 +37,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
     from holon_actors.jobs import JobNotFound as JobNotFound
     from holon_actors.jobs import JobTimeout as JobTimeout
     from holon_actors.jobs import Progress as Progress
+    from holon_actors.serving.errors import KeyReused as KeyReused
 
 
 def __getattr__(name: str) -> object:
