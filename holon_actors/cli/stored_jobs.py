@@ -22,7 +22,7 @@ from holon_actors.durable import ConfigError, DurableEngine, JobInfo, JobNotFoun
 from holon_actors.durable.admin.job_checks import check_jobs
 from holon_actors.durable.admin.plain_values import plain_result
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S
-from holon_actors.durable.rows.layouts import FINISHED
+from holon_actors.jobs import FINISHED
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["RESUMABLE", "StoredJobs"]

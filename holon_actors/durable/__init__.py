@@ -3,8 +3,6 @@
 from holon_transports.errors import CodecError
 
 from holon_actors.actors import ActorNotFound, AskDeadlock, AskTimeout, MailboxFull, NodeUnreachable
-from holon_actors.distributed.errors import JobCancelled, JobNotFound, JobTimeout
-from holon_actors.distributed.reports import JobInfo
 from holon_actors.durable.client.job_client import DurableJob
 from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, StepInfo
 from holon_actors.durable.client.schedule_reports import ScheduleInfo
@@ -16,6 +14,7 @@ from holon_actors.durable.errors import JobPaused, StateUnreadable, StoreUnavail
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows.errors import FlowTimeout
+from holon_actors.jobs import JobCancelled, JobInfo, JobNotFound, JobTimeout
 from holon_actors.serving.errors import KeyReused
 
 __all__ = [

@@ -1,9 +1,9 @@
-"""Errors of durable jobs. Those that a coordinator raises too are in `distributed.errors`."""
+"""Errors of durable jobs. Those that a coordinator raises too are in `holon_actors.jobs`."""
 
 from __future__ import annotations
 
-from holon_actors.distributed.errors import JobError
 from holon_actors.errors import HolonError
+from holon_actors.jobs import JobError
 from holon_actors.serving import errors as serving_errors
 from holon_actors.util.wire_names import wire_named
 

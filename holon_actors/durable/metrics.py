@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 from holon_actors.durable.connection.idling import Idle
 from holon_actors.durable.connection.periodic_tasks import Duty
 from holon_actors.durable.rows import entity_layouts, keys
-from holon_actors.durable.rows.layouts import FINISHED, STATUSES, unpack
+from holon_actors.durable.rows.layouts import unpack
+from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.serving.statistics import BOUNDS_S
 from holon_actors.storage.store import Range
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings

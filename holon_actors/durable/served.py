@@ -15,7 +15,6 @@ from weakref import WeakKeyDictionary
 
 from holon_transports.errors import CodecError
 
-from holon_actors.distributed.errors import JobNotFound, JobTimeout
 from holon_actors.durable.client.new_jobs import NewJob, check_id, new_job
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import load_error
@@ -26,11 +25,12 @@ from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.preparation import prepare_steps
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
+from holon_actors.durable.rows.layouts import Head, Outcome
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.stages import is_durable
+from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine, EngineClosed
 from holon_actors.runtime.options import level_of
 from holon_actors.serving import errors

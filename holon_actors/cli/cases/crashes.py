@@ -18,9 +18,10 @@ from holon_actors.durable import DurableEngine, JobPaused
 from holon_actors.durable.client.records import read_records
 from holon_actors.durable.host.job_runner import Host
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import FINISHED, STATUSES, Head, Record
+from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.flows import Flow
 from holon_actors.flows.requirements import labels_of
+from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime import Engine
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.storage.store import Range, Snapshot, Write

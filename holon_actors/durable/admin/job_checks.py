@@ -16,9 +16,10 @@ from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import FINISHED, STATUSES, Head, unpack
+from holon_actors.durable.rows.layouts import Head, unpack
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.flows.requirements import labels_of
+from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime import Engine
 from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.storage.addresses import store_at

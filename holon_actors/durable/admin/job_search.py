@@ -15,7 +15,8 @@ from itertools import islice
 
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import STATUSES, Head, unpack
+from holon_actors.durable.rows.layouts import Head, unpack
+from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range
 
 __all__ = ["Found", "Search", "find_jobs"]

@@ -15,19 +15,10 @@ from holon_actors.durable.client.schedule_reports import read_schedules
 from holon_actors.durable.codec.stored_errors import error_traceback
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import (
-    FINISHED,
-    STATUSES,
-    Event,
-    Head,
-    JobInput,
-    Lease,
-    Outcome,
-    Record,
-    unpack,
-)
+from holon_actors.durable.rows.layouts import Event, Head, JobInput, Lease, Outcome, Record, unpack
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.durable.rows.schedule_layouts import OFFER
+from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Row
 
 __all__ = [

@@ -13,7 +13,8 @@ from holon_actors.durable.connection.idling import Idle
 from holon_actors.durable.connection.store_connection import POLL_S
 from holon_actors.durable.rows import decisions, keys
 from holon_actors.durable.rows.job_rows import INBOX_SIGNALS
-from holon_actors.durable.rows.layouts import FINISHED, unpack
+from holon_actors.durable.rows.layouts import unpack
+from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Row, Write
 
 if TYPE_CHECKING:

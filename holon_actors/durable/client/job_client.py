@@ -12,8 +12,6 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any, Generic, TypedDict, TypeVar, Unpack, overload
 
-from holon_actors.distributed.client.job import Progress
-from holon_actors.distributed.reports import JobInfo
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import check_id, new_job
 from holon_actors.durable.client.outcomes import Ending
@@ -23,9 +21,10 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import load_error
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows.layouts import FINISHED, STATUSES, Head
+from holon_actors.durable.rows.layouts import Head
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.jobs import FINISHED, STATUSES, JobInfo, JobStatus, Progress
 from holon_actors.runtime.options import PriorityLevel, level_of
 from holon_actors.runtime.outside_waits import without_slot
 from holon_actors.storage.store import Store
@@ -65,7 +64,7 @@ class DurableJob(Generic[T]):
         return self._id
 
     @property
-    def status(self) -> str:
+    def status(self) -> JobStatus:
         """The job's status, as last seen by this object. `describe` reads the current one."""
         return "queued" if self._head is None else self._head.status
 

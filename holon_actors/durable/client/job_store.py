@@ -9,7 +9,6 @@ from heapq import merge
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holon_actors.distributed.reports import JobInfo
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.outcomes import Outcomes, not_found
 from holon_actors.durable.client.records import read_records, records_to_stop
@@ -20,19 +19,11 @@ from holon_actors.durable.codec.stored_errors import error_traceback
 from holon_actors.durable.connection.store_connection import StoreLink
 from holon_actors.durable.rows import decisions, keys
 from holon_actors.durable.rows.job_rows import INBOX_SIGNALS, JobRows, expiry_of
-from holon_actors.durable.rows.layouts import (
-    FINISHED,
-    STATUSES,
-    Event,
-    Head,
-    Outcome,
-    Record,
-    pack,
-    unpack,
-)
+from holon_actors.durable.rows.layouts import Event, Head, Outcome, Record, pack, unpack
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.durable.rows.schedule_layouts import key_of
 from holon_actors.durable.rows.schedule_times import schedule_of
+from holon_actors.jobs import FINISHED, STATUSES, JobInfo
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import ABSENT, Range, Row, Store, Write
 

@@ -10,13 +10,13 @@ from contextlib import suppress
 from contextvars import Context
 from itertools import count
 
-from holon_actors.distributed.errors import JobNotFound
 from holon_actors.durable.connection import idling
 from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome
+from holon_actors.durable.rows.layouts import Head, Outcome
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.errors import ConfigError
+from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.storage.store import Row
 
 __all__ = ["Outcomes", "not_found"]

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from holon_actors.distributed.reports import JobInfo
-from holon_actors.durable.rows.layouts import FINISHED, Head, Record
+from holon_actors.durable.rows.layouts import Head, Record
+from holon_actors.jobs import FINISHED, JobInfo
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["DurableJobDetails", "InvalidEvent", "StepInfo", "info_of", "steps_of"]

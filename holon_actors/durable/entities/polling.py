@@ -15,7 +15,8 @@ from holon_actors.durable.connection.idling import Idle
 from holon_actors.durable.connection.store_connection import POLL_S
 from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.entity_layouts import DeadLetter, EntityHead, Name, Stored, Submitted
-from holon_actors.durable.rows.layouts import FINISHED, Head, JobInput, Outcome, pack, unpack
+from holon_actors.durable.rows.layouts import Head, JobInput, Outcome, pack, unpack
+from holon_actors.jobs import FINISHED
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Row, Write
 

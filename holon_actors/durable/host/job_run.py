@@ -27,6 +27,7 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import JobInput, Outcome, Record
 from holon_actors.flows import Flow
+from holon_actors.jobs import JobStatus
 from holon_actors.runtime.errors import ExecutionCancelled
 
 if TYPE_CHECKING:
@@ -457,7 +458,7 @@ class JobRun:
             self._pause_rows(pause_for(unstorable, "its result", None), now)
             return
         rows.cancel_unfinished(self.journal.replay.records.values(), now)
-        status = "done" if error is None else "failed"
+        status: JobStatus = "done" if error is None else "failed"
         self._outcome = rows.finish(status, data, now, self.host.retention_s)
         self._name_step(end.cause)
         value = ... if self._program is None else self._program.input

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.distributed.errors import JobCancelled
 from holon_actors.durable.client.new_jobs import ID_MAX, NewJob, child_job
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import load_error
@@ -25,6 +24,7 @@ from holon_actors.durable.rows.job_rows import child_nonce
 from holon_actors.durable.rows.layouts import Event, Outcome, Record
 from holon_actors.flows import Flow, FlowTimeout
 from holon_actors.flows.requirements import stages_of
+from holon_actors.jobs import JobCancelled
 from holon_actors.serving.errors import OutcomeUnknown
 
 if TYPE_CHECKING:

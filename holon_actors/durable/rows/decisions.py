@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import FINISHED, Head, Record
+from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.errors import ConfigError
+from holon_actors.jobs import FINISHED
 
 __all__ = ["check_resume", "prepare_resume", "wake"]
 

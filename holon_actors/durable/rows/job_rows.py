@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from hashlib import blake2b
 
-from holon_actors.distributed.errors import JobCancelled, JobTimeout
 from holon_actors.durable.codec.stored_errors import dump_error, error_text
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
-from holon_actors.durable.rows.layouts import FINISHED, Head, Outcome, Record, pack
+from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack
+from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 
 __all__ = ["INBOX_SIGNALS", "JobRows", "child_nonce", "expiry_of"]
@@ -172,7 +172,7 @@ class JobRows:
         self.head.pause_reason = reason
         self._notify(b"", f"{reason}: {detail}", now)
 
-    def finish(self, status: str, data: bytes, now: float, retention_s: float) -> Outcome:
+    def finish(self, status: JobStatus, data: bytes, now: float, retention_s: float) -> Outcome:
         """End the job with a result or, unless it is "done", with an error."""
         assert status in FINISHED
         head, outcome = self.head, Outcome(status != "done", data, now)
@@ -212,7 +212,7 @@ class JobRows:
             for key, value in delivery(Name(*head.subscriber), update, head.nonce + keys.time(now)):
                 self.put(key, value)
 
-    def _stop(self, status: str, error: str, now: float) -> None:
+    def _stop(self, status: JobStatus, error: str, now: float) -> None:
         head = self.head
         head.status, head.error, head.stopped_at = status, error, now
         head.owner = head.ready_at = head.wake_at = head.pause_reason = None

@@ -14,10 +14,8 @@ from typing import Any, ClassVar, Literal, Self
 import msgpack
 
 from holon_actors.errors import ConfigError
+from holon_actors.jobs import JobStatus
 from holon_actors.storage.store import FORMAT
-
-FINISHED = frozenset({"done", "failed", "cancelled"})
-STATUSES = ("queued", "running", "waiting", "paused", "done", "failed", "cancelled")
 
 Kind = Literal["step", "sleep", "backoff", "timeout", "event", "child", "loop", "stop"]
 
@@ -87,7 +85,7 @@ class Head(Layout):
     timeout_s: float | None = None
     deadline: float | None = None
     parent: list[Any] | None = None  # id and nonce
-    status: str = "queued"
+    status: JobStatus = "queued"
     owner: str | None = None  # the engine that has it in memory
     ready_at: float | None = None  # since when it is in the queue
     wake_at: float | None = None  # when it returns to the queue, unless a message comes first

@@ -20,7 +20,7 @@ from holon_actors.durable.connection.periodic_tasks import Duty
 from holon_actors.durable.connection.store_connection import POLL_S
 from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import FINISHED, Head
+from holon_actors.durable.rows.layouts import Head
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.durable.rows.schedule_layouts import OFFER, ScheduleRow, declared_by, key_of
 from holon_actors.durable.rows.schedule_times import SECOND, job_id_of, time_of
@@ -28,6 +28,7 @@ from holon_actors.durable.schedules.planning import BATCH, Plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
+from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import require
 

@@ -22,8 +22,8 @@ from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeli
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import check_id
 from holon_actors.durable.codec import values
-from holon_actors.durable.rows.layouts import FINISHED, STATUSES
 from holon_actors.errors import ConfigError, HolonError
+from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Store, StoreFailure
 from holon_actors.viz.dashboard import store_entities
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown

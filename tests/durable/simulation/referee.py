@@ -11,7 +11,8 @@ from holon_actors import flows
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import FINISHED, Head, Lease, Record
+from holon_actors.durable.rows.layouts import Head, Lease, Record
+from holon_actors.jobs import FINISHED
 
 
 @dataclass(frozen=True)
