@@ -38,4 +38,4 @@ def responding(
     engine: DurableEngine, timeout_s: float, job_id: str | None = None
 ) -> AbstractAsyncContextManager[None]:
     """Raise `StoreUnavailable` if the block takes longer than `timeout_s`."""
-    return engine._jobs.link.time_limit(job_id, timeout_s)
+    return engine._jobs.connection.time_limit(job_id, timeout_s)

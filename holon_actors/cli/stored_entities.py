@@ -33,27 +33,29 @@ class StoredEntities:
 
     def __init__(self, engine: DurableEngine, access: Access, as_json: bool) -> None:
         self.exit_code = ExitCode.OK
-        self._engine, self._link = engine, engine._jobs.link
+        self._engine, self._connection = engine, engine._jobs.connection
         self._access, self._as_json = access, as_json
 
     def _print(self, data: Any, text: Callable[[], str]) -> None:
         click.echo(dump_json(data) if self._as_json else text())
 
     async def _check_type(self, entity_type: str) -> None:
-        known = [each.type for each in await entity_queries.entity_types(self._link, most=1)]
+        known = [each.type for each in await entity_queries.entity_types(self._connection, limit=1)]
         if entity_type not in known:
             raise EntityTypeNotFound(entity_type, known)
 
     async def types(self) -> None:
         """List the types."""
         found = await entity_queries.entity_types(
-            self._link
+            self._connection
         )  # counting may take longer than --timeout
         self._print(found, lambda: entity_views.types_text(found, terminal_width()))
 
     async def list_keys(self, entity_type: str, prefix: str, after: str | None, most: int) -> None:
         """List the entities of a type."""
-        found = await entity_queries.list_entities(self._link, entity_type, prefix, after, most + 1)
+        found = await entity_queries.list_entities(
+            self._connection, entity_type, prefix, after, most + 1
+        )
         if not found:
             await self._check_type(entity_type)
         self._print(found[:most], lambda: entity_views.list_text(found[:most], terminal_width()))
@@ -64,7 +66,7 @@ class StoredEntities:
         """Show an entity. Every key of a type exists, even without a stored state."""
         check_id("KEY", key)
         async with responding(self._engine, self._access.timeout_s):
-            found = await entity_queries.describe_entity(self._link, entity_type, key)
+            found = await entity_queries.describe_entity(self._connection, entity_type, key)
             if not found.exists:
                 await self._check_type(entity_type)
         data = entity_views.details_data(found)
@@ -73,15 +75,17 @@ class StoredEntities:
     async def history(self, entity_type: str, key: str, after: int, most: int | None) -> None:
         """Print the events that exist now, a page at a time."""
         check_id("KEY", key)
-        link, printed = self._link, 0
+        connection, printed = self._connection, 0
         async with responding(self._engine, self._access.timeout_s):
-            newest = (await entity_queries.describe_entity(link, entity_type, key, 1)).events
+            newest = (await entity_queries.describe_entity(connection, entity_type, key, 1)).events
             if not newest:
                 await self._check_type(entity_type)
         last = newest if most is None else min(newest, after + most)
         while after < last:
             size = min(_EVENTS_PAGE, last - after)
-            for event in await entity_queries.read_history(link, entity_type, key, after, size):
+            for event in await entity_queries.read_history(
+                connection, entity_type, key, after, size
+            ):
                 if self._as_json:
                     click.echo(f"{', ' if printed else '['}{dump_json(event)}", nl=False)
                 else:
@@ -117,6 +121,6 @@ class StoredEntities:
     async def check(self, classes: Sequence[type[Entity[Any]]]) -> None:
         """List the states that some classes cannot read."""
         with data_only_stdout():
-            report = await entity_queries.check_states(self._link, classes)
+            report = await entity_queries.check_states(self._connection, classes)
         self._print(report, lambda: entity_views.check_text(report))
         self.exit_code = ExitCode.FAILED if report.problems else ExitCode.OK

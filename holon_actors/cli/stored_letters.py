@@ -7,7 +7,7 @@ from typing import Any
 
 from holon_actors.cli.store_client import client_at
 from holon_actors.durable.admin import dead_letters
-from holon_actors.durable.admin.dead_letters import LetterInfo
+from holon_actors.durable.admin.dead_letters import DeadLetterInfo
 from holon_actors.integrations.consuming.letters import LetterNotFound
 
 __all__ = ["stored_letters"]
@@ -22,21 +22,25 @@ async def stored_letters(
     return those to which it was applied. Raises `LetterNotFound` and `StoreUnavailable`.
     """
     async with client_at(address, _CONNECT_S) as engine:
-        link = engine._jobs.link
-        found = [] if ids else await dead_letters.list_letters(link, limit)
+        connection = engine._jobs.connection
+        found = [] if ids else await dead_letters.list_dead_letters(connection, limit)
         for letter_id in dict.fromkeys(ids):
-            if (letter := await dead_letters.find_letter(link, letter_id)) is None:
+            if (letter := await dead_letters.find_dead_letter(connection, letter_id)) is None:
                 raise LetterNotFound(f"dead letter {letter_id!r} was not found in this store")
             found.append(letter)
         found = found[:limit]
         if action is not None:
-            act = dead_letters.delete_letters if action == "drop" else dead_letters.replay_letters
-            done = set(await act(link, [each.id for each in found]))
+            act = (
+                dead_letters.delete_dead_letters
+                if action == "drop"
+                else dead_letters.replay_dead_letters
+            )
+            done = set(await act(connection, [each.id for each in found]))
             found = [each for each in found if each.id in done]
     return [_described(each) for each in found]
 
 
-def _described(letter: LetterInfo) -> dict[str, Any]:
+def _described(letter: DeadLetterInfo) -> dict[str, Any]:
     return {
         "id": letter.id,
         "time": letter.time,

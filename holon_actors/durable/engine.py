@@ -20,7 +20,7 @@ from holon_actors.durable.entities.engine_part import Entities
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityRef, bound_ref, load_with_refs
 from holon_actors.durable.entities.states import allow_classes_of
-from holon_actors.durable.host.job_runner import Host
+from holon_actors.durable.host.job_runner import JobRunner
 from holon_actors.durable.host.preparation import prepare_steps
 from holon_actors.durable.metrics import EngineMetrics
 from holon_actors.durable.replay.registry import Registry
@@ -109,7 +109,7 @@ class DurableEngine(JobClient):
         self._given_system = system
         self._given_engine: Engine | None = None  # a server's, so that they share resources
         self._prepares = False  # set by servers and workers: resources open before any job runs
-        self._host: Host | None = None
+        self._runner: JobRunner | None = None
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[None] | None = None
         self._parts = AsyncExitStack()
@@ -143,7 +143,7 @@ class DurableEngine(JobClient):
     def _system_for_asks(self) -> ActorSystem | None:
         """Return the actor system whose links asks use, if there is one."""
         system = self._given_system or (
-            self.system if self._state in _STARTED and self._host else None
+            self.system if self._state in _STARTED and self._runner else None
         )
         is_usable = system is not None and os.getpid() == self._pid
         if is_usable and system is not None and not system._shutdown:
@@ -175,7 +175,7 @@ class DurableEngine(JobClient):
             raise EngineClosed("durable", self._state)
         self._state = "starting"
         try:
-            await (self._start_host() if self._has_work else self._open())
+            await (self._start_runner() if self._has_work else self._open())
         except BaseException:
             await self._stop_parts()
             self._state = "new"
@@ -183,11 +183,11 @@ class DurableEngine(JobClient):
         self._state = "running"
 
     async def _open(self) -> None:
-        link = self._jobs.link
-        async with link.time_limit():
-            await link.read([])
+        connection = self._jobs.connection
+        async with connection.time_limit():
+            await connection.read([])
 
-    async def _start_host(self) -> None:
+    async def _start_runner(self) -> None:
         await self._open()  # so that a store that cannot be used starts nothing
         system = self._given_system or (self._given_engine and self._given_engine.system)
         self.system = system or await self._parts.enter_async_context(ActorSystem("durable"))
@@ -203,39 +203,39 @@ class DurableEngine(JobClient):
             self._parts.push_async_callback(engine.shutdown, 0.0)
         await self._find_steps(engine)
         jobs = JobStore(self._store, self._retention_s, context)
-        host = self._host = Host(
-            *(jobs.link, self._registry, engine, context),
+        runner = self._runner = JobRunner(
+            *(jobs.connection, self._registry, engine, context),
             max_concurrency=self.max_concurrency,
             lease_s=self._lease_s,
             retention_s=self._retention_s,
         )
-        if self._jobs.link.had_outage:  # so the other engines have missed renewals too
-            host.leases.note_outage()
-        scheduler = Scheduler(host, self._schedules)
+        if self._jobs.connection.had_outage:  # so the other engines have missed renewals too
+            runner.leases.note_outage()
+        scheduler = Scheduler(runner, self._schedules)
 
-        def on_left(head: Head, outcome: Outcome | None) -> None:
-            jobs.outcomes.tell(head, outcome)
-            scheduler.left(head)
+        def on_unloaded(head: Head, outcome: Outcome | None) -> None:
+            jobs.outcomes.notify(head, outcome)
+            scheduler.job_unloaded(head)
 
-        host.on_left = on_left
-        metrics = EngineMetrics(host, jobs, self._entities)
+        runner.on_unloaded = on_unloaded
+        metrics = EngineMetrics(runner, jobs, self._entities)
         self.system.add_metrics(metrics.read)
         self._parts.callback(self.system.remove_metrics, metrics.read)
-        self._parts.push_async_callback(self._stop_host, host, jobs)
+        self._parts.push_async_callback(self._stop_runner, runner, jobs)
         self._parts.callback(self._entities.abort)
-        await self._entities.start(host, jobs)
-        async with jobs.link.time_limit():
-            await host.leases.renew(patient=False)
+        await self._entities.start(runner, jobs)
+        async with jobs.connection.time_limit():
+            await runner.leases.renew(retry_config_errors=False)
             await scheduler.start()
-        jobs.host, self._own_jobs, self._pid = host, jobs, os.getpid()
-        first_work = host.spawn(_first_work(host))
+        jobs.runner, self._own_jobs, self._pid = runner, jobs, os.getpid()
+        first_work = runner.spawn(_first_work(runner))
         await asyncio.wait([first_work], timeout=min(_FIRST_WORK_S, self._lease_s / 4))
         first_work.cancel()
         self._supervisor = context.run(
             self.system.spawn,
             DurableSupervisor,
-            host.duties,
-            host.link,
+            runner.periodic_tasks,
+            runner.connection,
             self._on_actors_stopped,
             name="durable" if system is None else None,
         )
@@ -245,16 +245,18 @@ class DurableEngine(JobClient):
         registry = self._registry
         registry.find_fallbacks()
         if self._prepares:
-            flows = [each.flow for each in registry.catalog if each.name not in registry.lacking]
+            flows = [
+                each.flow for each in registry.catalog if each.name not in registry.missing_labels
+            ]
             await prepare_steps(engine, flows, registry.labels)
 
     def _on_actors_stopped(self) -> None:
         """Stop running jobs if the actor system has ended without a `shutdown` of the engine."""
-        if self._state == "running" and self._host is not None and self._own_jobs is not None:
+        if self._state == "running" and self._runner is not None and self._own_jobs is not None:
             self._state = "closed"
-            self._own_jobs.host = None
+            self._own_jobs.runner = None
             self._entities.abort()
-            self._host.abort()
+            self._runner.abort()
 
     # --- shutdown ---
 
@@ -271,12 +273,12 @@ class DurableEngine(JobClient):
         try:
             await asyncio.shield(self._closing)
         except asyncio.CancelledError:
-            for run in tuple(self._host.runs.values()) if self._host else ():
+            for run in tuple(self._runner.runs.values()) if self._runner else ():
                 run.release_now()
             await asyncio.shield(self._closing)
             raise
         finally:
-            if self._host is not None and not (self._given_system or self._given_engine):
+            if self._runner is not None and not (self._given_system or self._given_engine):
                 await self.system.__aexit__(None)  # it has ended, and this context forgets it
 
     async def _close(self, timeout_s: float | None) -> None:
@@ -284,8 +286,8 @@ class DurableEngine(JobClient):
             loop = asyncio.get_running_loop()
             if own := [task for task in tuple(self._background) if task.get_loop() is loop]:
                 await asyncio.wait(own, timeout=timeout_s)
-            if self._host is not None:
-                await self._entities.drain(self._host, timeout_s)
+            if self._runner is not None:
+                await self._entities.drain(self._runner, timeout_s)
         finally:
             await self._stop_parts()
             self._state = "closed"
@@ -298,25 +300,25 @@ class DurableEngine(JobClient):
             self._jobs.outcomes.close_if_idle()
             self._store.close()
 
-    async def _stop_host(self, host: Host, jobs: JobStore) -> None:
-        jobs.host = None
-        host.abort()
-        await host.wait_for_tasks()
+    async def _stop_runner(self, runner: JobRunner, jobs: JobStore) -> None:
+        jobs.runner = None
+        runner.abort()
+        await runner.wait_for_tasks()
         try:
-            async with asyncio.timeout(min(_LEASE_DELETE_S, host.last_writes_s())):
-                await host.leases.give_up()
+            async with asyncio.timeout(min(_LEASE_DELETE_S, runner.last_writes_s())):
+                await runner.leases.release()
         except (TimeoutError, ConfigError):
             _log.warning("the store is unavailable: others take over when this lease has expired")
-        jobs.link.close()
+        jobs.connection.close()
 
 
-async def _first_work(host: Host) -> None:
+async def _first_work(runner: JobRunner) -> None:
     """Do what a caller expects to have happened when `start` returns."""
     with suppress(Exception):  # the actors do it again, and report the error
         for _ in range(4):  # see the leases, delete dead ones, queue their jobs, claim them
-            if await host.poller.poll():
+            if await runner.poller.poll():
                 break
-        await host.changed_jobs.retry()
+        await runner.changed_jobs.retry()
 
 
 def _clean_context(engine: DurableEngine) -> Context:

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.periodic_tasks import Duty
+from holon_actors.durable.connection.periodic_tasks import PeriodicTask
 from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.layouts import unpack
 from holon_actors.jobs import FINISHED, STATUSES
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.client.job_store import JobStore
     from holon_actors.durable.entities.engine_part import Entities
     from holon_actors.durable.entities.host import EntityHost
-    from holon_actors.durable.host.job_runner import Host
+    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["ENTITY_METRICS", "METRICS", "EngineMetrics"]
 
@@ -111,18 +111,18 @@ class EngineMetrics:
     as long as there are scrapes.
     """
 
-    def __init__(self, host: Host, jobs: JobStore, entities: Entities) -> None:
+    def __init__(self, runner: JobRunner, jobs: JobStore, entities: Entities) -> None:
         self._entities = entities
         self._dead_letters: int | None = None
-        self._host, self._jobs, self._link = host, jobs, host.link
+        self._runner, self._jobs, self._connection = runner, jobs, runner.connection
         self._commits = [0] * (len(BOUNDS_S) + 1)
         self._commit_s = 0.0
         self._counts: dict[tuple[str, str], int] = {}
         self._ages: dict[str, float] = {}
         self._read_at: float | None = None  # None while nobody reads
-        self._duty = Duty("metrics", self._refresh)
-        host.duties.append(self._duty)
-        host.link.on_commit = self._committed
+        self._periodic_task = PeriodicTask("metrics", self._refresh)
+        runner.periodic_tasks.append(self._periodic_task)
+        runner.connection.on_commit = self._committed
 
     def _committed(self, seconds: float) -> None:
         self._commits[bisect_left(BOUNDS_S, seconds)] += 1
@@ -130,13 +130,17 @@ class EngineMetrics:
 
     def read(self, readings: Readings) -> None:
         """Add the current values."""
-        was_idle, self._read_at = self._read_at is None, self._link.local_time()
+        was_idle, self._read_at = self._read_at is None, self._connection.local_time()
         if was_idle:
-            self._link.loop.call_soon_threadsafe(self._duty.hurry, context=self._host.context)
+            self._connection.loop.call_soon_threadsafe(
+                self._periodic_task.trigger, context=self._runner.context
+            )
         readings.declare(*METRICS)
-        report, names = self._host.report, self._host.registry.catalog.names
+        report, names = self._runner.report, self._runner.registry.catalog.names
         # A counter that starts at 0 shows its first increase.
-        finished = {(name, status): 0 for name in names for status in sorted(FINISHED)}
+        finished: dict[tuple[str, str], int] = {
+            (name, status): 0 for name in names for status in sorted(FINISHED)
+        }
         for metric, pairs in (
             (JOBS, self._counts),
             (FINISHED_JOBS, {**finished, **report.finished}),
@@ -152,7 +156,7 @@ class EngineMetrics:
             for label, value in singles.items():
                 readings.add(metric, value, label)
         readings.add(COMMIT_SECONDS, Distribution(BOUNDS_S, tuple(self._commits), self._commit_s))
-        is_available = self._link.failure is None and self._host.leases.is_current
+        is_available = self._connection.failure is None and self._runner.leases.is_current
         readings.add(UNAVAILABLE, int(not is_available))
         if self._entities.host is not None:
             self._read_entities(self._entities.host, readings)
@@ -169,8 +173,8 @@ class EngineMetrics:
             readings.add(DEAD_LETTERS, self._dead_letters)
 
     async def _refresh(self) -> float | Idle:
-        began = self._link.local_time()
-        if self._read_at is None or began - self._read_at > _UNREAD_S:
+        started = self._connection.local_time()
+        if self._read_at is None or started - self._read_at > _UNREAD_S:
             self._read_at, self._counts, self._ages = None, {}, {}
             self._dead_letters = None
             return Idle(_UNREAD_S)
@@ -178,29 +182,33 @@ class EngineMetrics:
         self._ages = await self._find_ages()
         if self._entities.host is not None:
             letters = keys.under(entity_layouts.DEAD_LETTERS, FINISHED_COUNTED)
-            self._dead_letters = (await self._link.read([], [letters], patient=True)).counts[0]
-        took_s = self._link.local_time() - began
+            self._dead_letters = (
+                await self._connection.read([], [letters], retry_config_errors=True)
+            ).counts[0]
+        took_s = self._connection.local_time() - started
         return min(max(took_s / _SHARE, _REFRESH_S), 60.0)
 
     async def _count(self) -> dict[tuple[str, str], int]:
         """Count each list with a read of its own, so that the engine's reads get their turn."""
-        names = self._host.registry.catalog.names
-        known = {keys.listed(each, name): (name, each) for name in names for each in STATUSES}
+        names = self._runner.registry.catalog.names
+        known: dict[bytes, tuple[str, str]] = {
+            keys.listed(each, name): (name, each) for name in names for each in STATUSES
+        }
         counts = dict.fromkeys(known.values(), 0)
         for prefix in await self._jobs.lists():
             status, flow = map(_text_of, prefix[len(keys.LISTS) :].split(b"\x00")[:2])
             counted = keys.under(prefix, FINISHED_COUNTED if status in FINISHED else None)
-            snapshot = await self._link.read([], [counted], patient=True)
+            snapshot = await self._connection.read([], [counted], retry_config_errors=True)
             counts[known.get(prefix, (flow, status))] = snapshot.counts[0]
         return counts
 
     async def _find_ages(self) -> dict[str, float]:
         """Look at the first jobs in the queue of each flow, version and priority."""
-        known = {keys.queue(name): name for name in self._host.registry.catalog.names}
+        known = {keys.queue(name): name for name in self._runner.registry.catalog.names}
         ages, start = dict.fromkeys(known.values(), 0.0), keys.QUEUE
         for _ in range(_QUEUE_READS):
             wanted = Range(start, keys.after(keys.QUEUE), _QUEUE_PAGE)
-            snapshot = await self._link.read([wanted], patient=True)
+            snapshot = await self._connection.read([wanted], retry_config_errors=True)
             for row in snapshot.rows[0]:
                 prefix = keys.with_next_text(row.key, keys.QUEUE)
                 flow = known.get(prefix) or _text_of(prefix[len(keys.QUEUE) : -1])

@@ -62,7 +62,7 @@ class _Users:
     serving: set[ServedJobs] = field(default_factory=set)  # those that do not drain
     running: set[ServedJobs] = field(default_factory=set)  # those that have not stopped
     starting: asyncio.Lock = field(default_factory=asyncio.Lock)
-    left_engine: Engine | None = None  # runs the steps, and its server has stopped
+    shared_engine: Engine | None = None  # runs the steps, and its server has stopped
 
 
 _users: WeakKeyDictionary[DurableEngine, _Users] = WeakKeyDictionary()
@@ -84,19 +84,23 @@ class ServedJobs:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
-    def why_unable(self) -> str | None:
+    def unavailable_reason(self) -> str | None:
         """Why the store is unavailable, or None. Only an engine that runs jobs keeps asking it."""
-        host = self.durable._host
-        if host is not None and self.durable.state != "running":
+        runner = self.durable._runner
+        if runner is not None and self.durable.state != "running":
             return "the durable engine has stopped"
-        failure = None if host is None else host.link.failure
+        failure = None if runner is None else runner.connection.failure
         return None if failure is None else f"the store is unavailable: {failure}"
 
     @property
     def systems(self) -> tuple[ActorSystem, ...]:
         """The actor system of the `DurableEngine`, once it has one."""
-        host = self.durable._host
-        return () if host is None or host.link.loop is not self._loop else (self.durable.system,)
+        runner = self.durable._runner
+        return (
+            ()
+            if runner is None or runner.connection.loop is not self._loop
+            else (self.durable.system,)
+        )
 
     # --- life cycle ---
 
@@ -127,18 +131,21 @@ class ServedJobs:
         durable, added = self.durable, self._register(flows)
         if added and self._users is not None:
             async with self._users.starting:
-                if durable._host is None:  # it has had no flows so far
-                    await durable._start_host()
-        if durable._host is None or durable._host.link.loop is not asyncio.get_running_loop():
+                if durable._runner is None:  # it has had no flows so far
+                    await durable._start_runner()
+        if (
+            durable._runner is None
+            or durable._runner.connection.loop is not asyncio.get_running_loop()
+        ):
             return
         registry = durable._registry
         registry.find_fallbacks()
-        runnable = [each for each in added if self._names[each] not in registry.lacking]
-        await prepare_steps(durable._host.engine, runnable, registry.labels)
+        runnable = [each for each in added if self._names[each] not in registry.missing_labels]
+        await prepare_steps(durable._runner.engine, runnable, registry.labels)
 
     def _register(self, flows: Iterable[ServedFlow]) -> list[AnyFlow]:
         registry, added = self.durable._registry, []
-        only_submits = self._users is None and self.durable._host is None
+        only_submits = self._users is None and self.durable._runner is None
         for served in (each for each in flows if is_durable(each.flow)):
             flow = served.flow
             compiled(flow)
@@ -156,17 +163,17 @@ class ServedJobs:
 
     def release(self) -> None:
         """Start no further step, and leave all jobs to other engines. Calls still store jobs."""
-        if (host := self.durable._host) is not None:
-            host.spawn(host.drain(None))
+        if (runner := self.durable._runner) is not None:
+            runner.spawn(runner.drain(None))
 
     async def drain(self, timeout: float) -> None:
         """Release the jobs if no other server uses the engine, and end the waits of calls."""
-        users, host = self._users, self.durable._host
+        users, runner = self._users, self.durable._runner
         try:
             if users is not None:
                 users.serving.discard(self)
-                if not users.serving and host is not None and self.durable.state == "running":
-                    await host.drain(timeout)
+                if not users.serving and runner is not None and self.durable.state == "running":
+                    await runner.drain(timeout)
         finally:
             self.end_waits()
 
@@ -191,15 +198,15 @@ class ServedJobs:
             if self.durable.state != "new":
                 await self.durable.shutdown(timeout)
         finally:
-            if users.left_engine is not None:
-                await users.left_engine.shutdown(0.0)
+            if users.shared_engine is not None:
+                await users.shared_engine.shutdown(0.0)
 
     def takes_over(self, engine: Engine) -> bool:
         """Return whether steps still need an engine. The last server then shuts it down."""
         users = self._users
         if users is None or not users.running or self.durable._given_engine is not engine:
             return False
-        users.left_engine = engine
+        users.shared_engine = engine
         return True
 
     # --- calls ---
@@ -207,12 +214,12 @@ class ServedJobs:
     async def answer(self, call: Call, served: ServedFlow, data: Any, wait_s: float) -> Answer:
         """Store the job of a call, and wait for it. See `Call.job_wait`."""
         flow, key, jobs = served.flow, call.idempotency_key, self.durable._jobs
-        job_id = call.job_id or (jobs.link.rng.randbytes(16).hex() if key is None else None)
+        job_id = call.job_id or (jobs.connection.rng.randbytes(16).hex() if key is None else None)
         job_id = job_id or job_id_of(call.caller, key)
         try:
             check_id("idempotency-key", job_id)
             name = self._names.get(flow, served.name)
-            job = new_job(job_id, jobs.link.rng.randbytes(16), flow, data, name=name)
+            job = new_job(job_id, jobs.connection.rng.randbytes(16), flow, data, name=name)
         except (CodecError, ConfigError) as error:
             wrong = FlowInputError(served.name, None, str(error))
             return Answer(Code.INVALID_INPUT, error=wrong)
@@ -237,8 +244,8 @@ class ServedJobs:
         limit_s = max(timeout_s, _STORING_MIN_S) if timeout_s < UNAVAILABLE_S else None
         may_repeat = True
         try:
-            async with jobs.link.time_limit(job_id, limit_s):
-                while not is_named and jobs.host is not None and jobs.link.failure:  # noqa: ASYNC110
+            async with jobs.connection.time_limit(job_id, limit_s):
+                while not is_named and jobs.runner is not None and jobs.connection.failure:  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
                 may_repeat = is_named
                 return await jobs.create(job, 0.0, None)
@@ -255,7 +262,7 @@ class ServedJobs:
             with suppress(TimeoutError, errors.StoreUnavailable, ConfigError):  # it is stored
                 async with wait:
                     self._waits[wait] = asyncio.current_task()
-                    return _state_of(*await self.durable._ending_of(state.id), state.flow)
+                    return _state_of(*await self.durable._final_state_of(state.id), state.flow)
         finally:
             self._waits.pop(wait, None)
         return state
@@ -279,7 +286,7 @@ class ServedJobs:
         """Return the `JobState` of a caller's job as the value of an answer."""
         jobs = self.durable._jobs
         try:
-            async with jobs.link.time_limit(job_id):
+            async with jobs.connection.time_limit(job_id):
                 state = await self._read(job_id, caller)
                 if cancel and state.status not in FINISHED:
                     await jobs.cancel(job_id)
@@ -294,7 +301,9 @@ class ServedJobs:
     async def _read(self, job_id: str, caller: str | None) -> JobState:
         if not job_id or _SCHEDULED.search(job_id):
             raise JobNotFound(job_id)
-        row, ended = await self.durable._jobs.link.get([keys.head(job_id), keys.outcome(job_id)])
+        row, ended = await self.durable._jobs.connection.get(
+            [keys.head(job_id), keys.outcome(job_id)]
+        )
         head = None if row is None else Head.of(row.value)
         if head is None or head.caller != caller or (flow := self._flow_of(head)) is None:
             raise JobNotFound(job_id)

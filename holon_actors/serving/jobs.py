@@ -46,7 +46,7 @@ class Jobs(Protocol):
     durable: Any
 
     @property
-    def why_unable(self) -> str | None:
+    def unavailable_reason(self) -> str | None:
         """Why the store is unavailable, or None."""
 
     @property

@@ -278,7 +278,9 @@ class FlowServing(Lifecycle):
         """Why the server cannot do its work, as `/readyz` reports it, or None if it can."""
         if not self._is_serving:
             return STARTING if self._server is None and not self._is_leaving else DRAINING
-        reason = self._why_unable() or (None if self._jobs is None else self._jobs.why_unable)
+        reason = self._why_unable() or (
+            None if self._jobs is None else self._jobs.unavailable_reason
+        )
         return reason or (None if self._waits_for is None else self._waits_for())
 
     def _why_unable(self) -> str | None:

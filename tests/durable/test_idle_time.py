@@ -100,12 +100,12 @@ def test_an_idle_engine_notices_within_a_poll_that_its_clock_was_set():
     async def scenario(sim):
         world = World(sim)
         node = await world.start(trial)
-        link = world.engines[node]._host.link
+        connection = world.engines[node]._runner.connection
         await asyncio.sleep(DAY)
-        before = link._context.run(link.now)
+        before = connection._context.run(connection.now)
         sim.skew(node, offset=100)
         await asyncio.sleep(0.25)
-        assert link._context.run(link.now) - before == pytest.approx(0.25, abs=0.1)
+        assert connection._context.run(connection.now) - before == pytest.approx(0.25, abs=0.1)
 
     run(scenario)
 

@@ -27,8 +27,8 @@ async def job(number: int) -> int:
 async def test_a_job_is_listed_if_its_status_changes_between_two_reads(world, reads_before):
     await world.client.submit(double, 1, id="first")
     await world.client.submit(job, 1, id="second")
-    link, reads = world.client._jobs.link, []
-    read = link.read
+    connection, reads = world.client._jobs.connection, []
+    read = connection.read
 
     async def read_and_cancel(*ranges, **options):
         snapshot = await read(*ranges, **options)
@@ -37,7 +37,7 @@ async def test_a_job_is_listed_if_its_status_changes_between_two_reads(world, re
             await world.client.cancel("second")
         return snapshot
 
-    link.read = read_and_cancel
+    connection.read = read_and_cancel
     assert [each.id for each in await world.client.jobs()] == ["second", "first"]
     assert (await world.client.describe("second")).info.status == "cancelled"
 

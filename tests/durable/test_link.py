@@ -8,7 +8,7 @@ import random
 import pytest
 
 from holon_actors.durable.connection.store_clock import StoreClock
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.kit import simulated
@@ -41,9 +41,11 @@ class Slow(MemoryStore):
 @simulated
 async def test_writers_that_run_longer_than_a_commit_become_two_groups(world, between_s, batches):
     store = Slow()
-    link = StoreLink(store)
+    connection = StoreConnection(store)
     for turn in range(2):
-        writes = [Write(bytes([turn, at]), ABSENT, link.stamp(), b"") for at in range(64)]
-        assert all(await asyncio.gather(*map(link.write, writes)))
+        writes = [
+            Write(bytes([turn, at]), ABSENT, connection.new_row_version(), b"") for at in range(64)
+        ]
+        assert all(await asyncio.gather(*map(connection.write, writes)))
         await asyncio.sleep(between_s)
     assert store.batches == [64, *batches]

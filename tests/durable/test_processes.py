@@ -166,7 +166,7 @@ async def test_an_engine_that_was_frozen_past_its_lease_records_nothing(engines,
             await engines.finish_older()
             await engines.progress()
             await engines.freeze(pair[turn % 2])
-            while len((await engines.client._jobs.link.read([LEASES])).rows[0]) > 1:  # noqa: ASYNC110
+            while len((await engines.client._jobs.connection.read([LEASES])).rows[0]) > 1:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
             await engines.progress()
             pair[turn % 2].send_signal(signal.SIGCONT)

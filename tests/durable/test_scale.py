@@ -87,7 +87,7 @@ async def test_an_idle_engine_reads_a_few_times_a_second_however_many_jobs_sleep
         empty = await store.during(asyncio.sleep(5))
         await fill(store, size(100_000, quick=500), delay_s=3600)
         full = await store.during(asyncio.sleep(5))
-        assert not engine._host.runs
+        assert not engine._runner.runs
     assert full["rows"] <= empty["rows"] + 5
     assert full["reads"] <= 5 * 12
     assert full["commits"] <= 3
@@ -100,7 +100,7 @@ async def test_jobs_that_sleep_for_long_leave_the_memory(world):
     jobs = await asyncio.gather(*(world.client.submit("job", n) for n in range(30)))
     await asyncio.sleep(5)
     assert {await world.status(job) for job in jobs} == {"waiting"}
-    assert not world.engines["node-0"]._host.runs
+    assert not world.engines["node-0"]._runner.runs
     if SOAK:
         gc.collect()
         assert sum(isinstance(each, JobRun) for each in gc.get_objects()) <= before
@@ -113,7 +113,7 @@ async def test_jobs_that_wake_together_are_claimed_only_for_free_slots(tmp_path)
     @flow(name="job")
     async def job(number: int) -> None:
         ran.append(number)
-        in_memory.append(len(engine._host.runs))
+        in_memory.append(len(engine._runner.runs))
         if len(ran) == count:
             finished.set()
 
@@ -227,5 +227,5 @@ async def test_jobs_behind_a_limit_neither_fill_an_engine_nor_delay_other_flows(
     await asyncio.sleep(3)
     async with asyncio.timeout(2):
         assert await world.client.execute("add", 1) == 2
-    assert len(world.engines[node]._host.runs) <= 10
+    assert len(world.engines[node]._runner.runs) <= 10
     await world.until_ran("slow", 3)

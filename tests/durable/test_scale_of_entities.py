@@ -82,5 +82,5 @@ async def test_reminders_that_are_often_replaced_come_in_order_and_take_little_m
         ref, message = engine.ref(Account, "ada"), action(remind)
         for _ in range(10):
             await ref.ask(message)
-        assert len(engine._entities.host.active["Account"]["ada"].ledger._times) < 100
+        assert len(engine._entities.host.active["Account"]["ada"].buffer._times) < 100
         assert await log_of(ref, 29) == [f"{n} from ada" for n in range(29, -1, -1) if n != 7]

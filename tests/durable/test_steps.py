@@ -415,7 +415,7 @@ async def test_a_finished_job_is_freed_without_the_garbage_collector():
     try:
         async with DurableEngine(":memory:", [job]) as engine:
             submitted = await engine.submit(job, 1)
-            run = weakref.ref(engine._host.runs[submitted.id])
+            run = weakref.ref(engine._runner.runs[submitted.id])
             program = weakref.ref(run()._program)
             await submitted
             await until(lambda: run() is None and program() is None)

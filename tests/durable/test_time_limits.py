@@ -30,7 +30,7 @@ async def test_the_timeout_of_an_ask_follows_the_clock_of_its_node(world, offset
             await engine.ref(Sleeper, "a").ask(8, timeout=5)
         return world.sim.time() - began
 
-    assert await engine._host.spawn(ask()) == pytest.approx(5, abs=0.1)
+    assert await engine._runner.spawn(ask()) == pytest.approx(5, abs=0.1)
 
 
 @simulated
@@ -43,8 +43,8 @@ async def test_the_waits_of_a_shutdown_for_an_unreachable_store_share_one_limit(
     engine, began = world.engines[node], world.sim.time()
 
     async def stop_as_a_server():
-        await engine._host.drain(1)
+        await engine._runner.drain(1)
         await engine.shutdown(0)
 
-    await asyncio.create_task(stop_as_a_server(), context=engine._host.context.copy())
+    await asyncio.create_task(stop_as_a_server(), context=engine._runner.context.copy())
     assert 6 <= world.sim.time() - began < 7

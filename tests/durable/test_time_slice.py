@@ -25,8 +25,8 @@ class SlowWork:
 
     @asynccontextmanager
     async def counted_in(self, engine):
-        engine._host.time_slice._clock = lambda: 2 * SLICE_S * self.by_iteration.total()
-        engine._host.time_slice._ends_at = None
+        engine._runner.time_slice._clock = lambda: 2 * SLICE_S * self.by_iteration.total()
+        engine._runner.time_slice._ends_at = None
         ticker = asyncio.create_task(self._tick())
         yield
         ticker.cancel()
@@ -67,7 +67,7 @@ async def test_slow_replays_take_separate_iterations(tmp_path):
 
     async with DurableEngine(tmp_path / "jobs.db", flows=[job]) as engine:
         ids = [each.id for each in await asyncio.gather(*(engine.submit(job) for _ in range(6)))]
-        await until(lambda: len(engine._host._waiting) == 6)
+        await until(lambda: len(engine._runner._waiting) == 6)
     work.by_iteration.clear()
     async with DurableEngine(tmp_path / "jobs.db", flows=[job]) as engine, work.counted_in(engine):
         await asyncio.gather(*(engine.send_event(each, "go", 1) for each in ids))

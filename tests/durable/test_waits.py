@@ -44,7 +44,7 @@ async def test_a_waiting_job_leaves_the_memory_without_running_its_cleanup(world
     node = await world.start(job)
     submitted = await world.client.submit(job)
     await asyncio.sleep(60)
-    assert not world.engines[node]._host.runs
+    assert not world.engines[node]._runner.runs
     assert (await world.status(submitted), world.ran) == ("waiting", [])
     assert await world.client.send_event(submitted.id, "go", 3)
     assert await submitted == 3

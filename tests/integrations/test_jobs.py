@@ -96,7 +96,7 @@ async def test_the_router_s_retry_of_a_call_without_a_key_attaches_to_its_job(tm
         call = asyncio.ensure_future(router.call("add", 20))
         await until(lambda: any(each._jobs._waits for each in nodes))
         other, first = sorted(nodes, key=lambda each: len(each._jobs._waits))
-        (job_id,) = first._jobs.durable._host.runs
+        (job_id,) = first._jobs.durable._runner.runs
         await first.drain()
         await until(lambda: other._jobs._waits or call.done())
         await client.send_event(job_id, "more", 2)
@@ -117,7 +117,7 @@ async def test_a_server_that_has_released_its_jobs_finishes_their_steps_and_star
         GrpcServer(flows=[job], store=DurableEngine(store)) as server,
         GrpcClient(server.address) as client,
     ):
-        call, host = asyncio.ensure_future(client.call("job", 1)), server._jobs.durable._host
+        call, host = asyncio.ensure_future(client.call("job", 1)), server._jobs.durable._runner
         await started.wait()
         server._jobs.release()
         may_end.set()
@@ -151,7 +151,7 @@ async def test_a_server_with_a_client_only_submits(tmp_path):
         DurableEngine(tmp_path / "jobs.db", [add]),
     ):
         assert await client.call("add", 3) == 3
-        assert only_client._host is None
+        assert only_client._runner is None
 
 
 async def test_a_worker_and_a_node_without_a_store_reject_a_durable_flow():

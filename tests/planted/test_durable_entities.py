@@ -27,8 +27,8 @@ def test_a_read_without_an_ownership_check_is_found(monkeypatch):
 
 def test_a_reply_before_the_commit_is_found(monkeypatch):
     def at_once(activation, turn, reply):
-        if activation.ledger.is_changed:
-            activation._answer(turn, reply, is_owner=True)
+        if activation.buffer.is_changed:
+            activation._send_reply(turn, reply, is_owner=True)
         after_commit(activation, turn, reply)
 
     after_commit = Activation._reply
@@ -39,12 +39,12 @@ def test_a_reply_before_the_commit_is_found(monkeypatch):
 
 def test_a_send_outside_of_the_transaction_is_found(monkeypatch):
     def send_at_once(activation, handled):
-        link, messages = activation.host.link, handled.effects.messages
+        connection, messages = activation.host.connection, handled.effects.messages
         while messages:
-            (to, data), stamp = messages.pop(0), link.stamp()
-            stored = Stored(data, link.ordered(link.now()), [*activation.name])
+            (to, data), stamp = messages.pop(0), connection.new_row_version()
+            stored = Stored(data, connection.ordered(connection.now()), [*activation.name])
             (key, value), signal = delivery(to, stored, stamp.to_bytes(8))
-            link.write(Write(key, ABSENT, stamp, value, [signal]), patient=True)
+            connection.write(Write(key, ABSENT, stamp, value, [signal]), retry_config_errors=True)
         return apply(activation, handled)
 
     apply = Activation.apply

@@ -19,7 +19,7 @@ def test_an_owner_that_writes_after_a_takeover_is_found(monkeypatch):
         def flush_with_the_current_stamp(journal):
             row = sim.store().table.rows.get(keys.head(journal.head.id))
             if row is not None and journal._in_flight is None:
-                journal.rows.stamp = row.stamp
+                journal.rows.row_version = row.stamp
             flush(journal)
 
         monkeypatch.setattr(Journal, "flush", flush_with_the_current_stamp)
@@ -30,7 +30,7 @@ def test_an_owner_that_writes_after_a_takeover_is_found(monkeypatch):
 
 def test_a_step_that_does_not_wait_for_the_commit_of_its_start_is_found(monkeypatch):
     def at_once(journal):
-        future = journal._link.loop.create_future()
+        future = journal._connection.loop.create_future()
         future.set_result(True)
         return future if journal.replay.records else durable(journal)
 

@@ -16,7 +16,7 @@ from typing import Any
 from holon_actors.cli.cases.case import Case
 from holon_actors.durable import DurableEngine, JobPaused
 from holon_actors.durable.client.records import read_records
-from holon_actors.durable.host.job_runner import Host
+from holon_actors.durable.host.job_runner import JobRunner
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.flows import Flow
@@ -30,7 +30,7 @@ __all__ = ["Crash", "JobEnd", "JobTrial"]
 
 _JOB = "test"
 _FOREVER_S = 1e10  # no skip of the clock may end a lease or the retention of a job
-_LOOK_S = 0.001
+_POLL_INTERVAL_S = 0.001
 _JOBS_MAX = 100_000
 _UNFINISHED = tuple(status for status in STATUSES if status not in FINISHED)
 
@@ -79,8 +79,8 @@ class _CrashingStore:
         return await self._store.commit(writes)
 
     def _crash(self) -> None:
-        if not self.has_crashed and self.engine is not None and self.engine._host is not None:
-            self.engine._host.abort()
+        if not self.has_crashed and self.engine is not None and self.engine._runner is not None:
+            self.engine._runner.abort()
         self.has_crashed = True
 
     def close(self) -> None:
@@ -133,30 +133,30 @@ class JobTrial:
         engine._given_engine = self._steps
         try:
             await engine.start()
-            assert engine._host is not None
+            assert engine._runner is not None
             while not store.has_crashed:
-                if (stuck := await self._look(client, engine._host)) is not None:
+                if (stuck := await self._look(client, engine._runner)) is not None:
                     return stuck
-                await asyncio.sleep(_LOOK_S)
+                await asyncio.sleep(_POLL_INTERVAL_S)
             return None
         finally:
             await engine.shutdown(0.0)
 
-    async def _look(self, client: DurableEngine, host: Host) -> str | None:
+    async def _look(self, client: DurableEngine, runner: JobRunner) -> str | None:
         """Skip the time in which nothing would happen. Returns None if the job goes on."""
         heads = await _unfinished(client)
         if all(head.id != _JOB for head in heads):
             return ""
         for head in (each for each in heads if each.status == "paused"):
             return str(JobPaused(head.id, head.pause_reason or "", head.step, head.error))
-        host.poll_soon()
+        runner.poll_soon()
         if any(head.status != "waiting" or head.ready_at is not None for head in heads):
             return None
         now = time.time() + self._skipped_s
-        if (await self._store.read([keys.until(keys.SIGNALS, now, 1)])).rows[0]:
+        if (await self._store.read([keys.until(keys.TIMERS, now, 1)])).rows[0]:
             return None
-        if host.runs:  # their timers are those of the event loop
-            for run in tuple(host.runs.values()):
+        if runner.runs:  # their timers are those of the event loop
+            for run in tuple(runner.runs.values()):
                 if run.head.status == "waiting" and run.journal.is_idle:
                     run.release()
             return None
@@ -174,8 +174,10 @@ async def _unfinished(client: DurableEngine) -> list[Head]:
 
 async def _records_of(client: DurableEngine) -> list[Record]:
     """Return the records of the job and its unfinished children, in the order of their start."""
-    link, heads = client._jobs.link, await _unfinished(client)
-    records = [each for head in heads for each in await read_records(link, head.id, results=False)]
+    connection, heads = client._jobs.connection, await _unfinished(client)
+    records = [
+        each for head in heads for each in await read_records(connection, head.id, results=False)
+    ]
     return sorted(records, key=lambda each: each.started_at)
 
 

@@ -53,7 +53,7 @@ class _Member:
         self.flows: asyncio.Future[list[str] | None] = asyncio.get_running_loop().create_future()
         self.systems: list[str] = []  # their names, if there is a dashboard
         self.ready_at = 0.0
-        self.why_unable: str | None = None  # such as an outage of its store
+        self.unavailable_reason: str | None = None  # such as an outage of its store
         self.is_ending = False  # a signal may then find it without its handler
 
     def terminate(self) -> None:
@@ -108,7 +108,7 @@ class ProcessGroup(Startable):
             return DRAINING
         if not self._has_started:
             return STARTING
-        reasons = [member.why_unable for member in self._slots if member is not None]
+        reasons = [member.unavailable_reason for member in self._slots if member is not None]
         if None in reasons:
             return None
         return reasons[0] if reasons else "all processes have ended, and are being replaced"
@@ -248,7 +248,7 @@ class ProcessGroup(Startable):
                 member.flows.set_result(flows)
 
         async def unable(reason: str | None) -> None:
-            member.why_unable = reason
+            member.unavailable_reason = reason
 
         async def begin(key: str, fingerprint: str, hold: float, again: bool) -> Any:
             record = await self._store.begin(key, fingerprint, hold, again=again)

@@ -160,7 +160,7 @@ class SupervisedGroup(ServerGroup):
         reported = None
         while self._jobs is not None and not self._channel_ended.is_set():
             with suppress(ConnectionError, TimeoutError):
-                if (reason := self._jobs.why_unable) != reported:
+                if (reason := self._jobs.unavailable_reason) != reported:
                     reported = reason
                     await self._process.link.request("unable", reason)
                 async with asyncio.timeout(_STORE_POLL_S):

@@ -23,16 +23,18 @@ class StoreWorker(Lifecycle):
         self.engine = file.engine(system=system, **settings)
         self.engine._prepares = True
         self._system = system
-        self._link = self.engine._jobs.link
+        self._connection = self.engine._jobs.connection
         self._schedules = sorted(each.name for each in file.schedules)
         self._stack = AsyncExitStack()
 
     @property
     def why_not_ready(self) -> str | None:
         """Why the worker runs no jobs now, or None."""
-        host, state = self.engine._host, self.engine.state
-        if (failure := (self._link if host is None else host.link).failure) is not None:
-            return f"the store {self._link.store.name} is unavailable: {failure}"
+        runner, state = self.engine._runner, self.engine.state
+        if (
+            failure := (self._connection if runner is None else runner.connection).failure
+        ) is not None:
+            return f"the store {self._connection.store.name} is unavailable: {failure}"
         return {"running": None, "new": STARTING, "starting": STARTING}.get(state, "draining")
 
     @property
@@ -54,9 +56,9 @@ class StoreWorker(Lifecycle):
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""
-        host, unfinished = self.engine._host, list[str]()
+        runner, unfinished = self.engine._runner, list[str]()
         count = asyncio.get_running_loop().call_later(
-            timeout, lambda: unfinished.extend(host.runs if host else ())
+            timeout, lambda: unfinished.extend(runner.runs if runner else ())
         )
         try:
             await self.engine.shutdown(timeout)
@@ -70,15 +72,15 @@ class StoreWorker(Lifecycle):
 
     def announcement(self) -> Announcement:
         """Return what the worker prints once it has started."""
-        registry, system, store = self.engine._registry, self._system, self._link.store.name
-        names = sorted({name for name, _ in registry.offered})
+        registry, system, store = self.engine._registry, self._system, self._connection.store.name
+        names = sorted({name for name, _ in registry.flow_versions})
         text = f"{system.name} runs {', '.join(names) or 'no flows'} from the store {store}"
         address = None if system.endpoint is None else endpoint_url(system.endpoint)
         text += "" if address is None else f" at {address}"
         entities = sorted(self.engine._entities.types)
         text += f"; entities: {', '.join(entities)}" if entities else ""
         text += f"; schedules: {', '.join(self._schedules)}" if self._schedules else ""
-        for name, labels in sorted(registry.lacking.items()):
+        for name, labels in sorted(registry.missing_labels.items()):
             text += f"; {name} requires --label {','.join(labels)}"
         fields: dict[str, Any] = {
             "worker": system.name,
@@ -88,6 +90,6 @@ class StoreWorker(Lifecycle):
             "schedules": self._schedules,
             "entities": entities,
         }
-        if registry.labels or registry.lacking:
-            fields |= {"labels": sorted(registry.labels), "lacks_labels": registry.lacking}
+        if registry.labels or registry.missing_labels:
+            fields |= {"labels": sorted(registry.labels), "lacks_labels": registry.missing_labels}
         return Announcement(text, fields)

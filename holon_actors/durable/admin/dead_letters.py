@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
 from holon_actors.durable.codec.stored_errors import error_text, error_traceback
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows import entity_layouts, keys
 from holon_actors.durable.rows.entity_layouts import (
     DEAD_LETTERS,
@@ -25,12 +25,12 @@ from holon_actors.durable.rows.layouts import Head, JobInput
 from holon_actors.storage.store import Range, Row, Write
 
 __all__ = [
-    "LetterInfo",
-    "count_letters",
-    "delete_letters",
-    "find_letter",
-    "list_letters",
-    "replay_letters",
+    "DeadLetterInfo",
+    "count_dead_letters",
+    "delete_dead_letters",
+    "find_dead_letter",
+    "list_dead_letters",
+    "replay_dead_letters",
 ]
 
 _PAGE = 100  # letters
@@ -38,7 +38,7 @@ _ID = re.compile(r"(?:[0-9a-f]{2}){1,64}")
 
 
 @dataclass(frozen=True, slots=True)
-class LetterInfo:
+class DeadLetterInfo:
     """A dead letter. `type` and `key` are those of the entity that has failed to handle a "message"
     or a "reminder", or has submitted a "job". For a job, `message` is its input.
     """
@@ -57,21 +57,21 @@ class LetterInfo:
     flow: str | None = None
 
 
-async def count_letters(link: StoreLink, most: int | None = None) -> int:
-    """Return the number of dead letters, but at most `most`."""
-    async with link.time_limit():
-        return (await link.read([], [keys.under(DEAD_LETTERS, most)])).counts[0]
+async def count_dead_letters(connection: StoreConnection, limit: int | None = None) -> int:
+    """Return the number of dead letters, but at most `limit`."""
+    async with connection.time_limit():
+        return (await connection.read([], [keys.under(DEAD_LETTERS, limit)])).counts[0]
 
 
-async def list_letters(
-    link: StoreLink, most: int | None = 100, after: str | None = None
-) -> list[LetterInfo]:
+async def list_dead_letters(
+    connection: StoreConnection, limit: int | None = 100, after: str | None = None
+) -> list[DeadLetterInfo]:
     """Return the oldest dead letters. For the next page, pass the last id as `after`."""
     start = DEAD_LETTERS if after is None else _key_of(after) + b"\x00"
-    found: list[LetterInfo] = []
-    while size := _PAGE if most is None else min(_PAGE, most - len(found)):
-        async with link.time_limit():
-            (rows,) = (await link.read([Range(start, keys.after(DEAD_LETTERS), size)])).rows
+    found: list[DeadLetterInfo] = []
+    while size := _PAGE if limit is None else min(_PAGE, limit - len(found)):
+        async with connection.time_limit():
+            (rows,) = (await connection.read([Range(start, keys.after(DEAD_LETTERS), size)])).rows
         found += map(_info_of, rows)
         if len(rows) < size:
             break
@@ -79,46 +79,57 @@ async def list_letters(
     return found
 
 
-async def find_letter(link: StoreLink, letter_id: str) -> LetterInfo | None:
+async def find_dead_letter(connection: StoreConnection, letter_id: str) -> DeadLetterInfo | None:
     """Return the dead letter with an id, or None."""
-    async with link.time_limit():
-        (row,) = await link.get([_key_of(letter_id)])
+    async with connection.time_limit():
+        (row,) = await connection.get([_key_of(letter_id)])
     return None if row is None else _info_of(row)
 
 
-async def replay_letters(link: StoreLink, ids: Sequence[str]) -> list[str]:
+async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
     """Put each message behind those that wait for its entity, and each job back into the outbox.
     The same write removes the letter, so it is replayed once. Returns the ids that were found.
     """
 
     def rows_of(letter: DeadLetter) -> list[tuple[bytes, bytes]]:
-        now, unique = link.ordered(link.now()), keys.number(link.stamp())
+        now, unique = (
+            connection.ordered(connection.now()),
+            keys.number(connection.new_row_version()),
+        )
         if letter.kind == "job":
             return [(entity_layouts.OUTBOX + keys.time(now) + unique, letter.content)]
         stored = Stored.of(letter.content)
         stored.sent_at = now
         return entity_layouts.delivery(Name(letter.type, letter.key), stored, unique)
 
-    return await _remove(link, ids, rows_of)
+    return await _remove(connection, ids, rows_of)
 
 
-async def delete_letters(link: StoreLink, ids: Sequence[str]) -> list[str]:
+async def delete_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
     """Delete dead letters. Returns the ids that were found."""
-    return await _remove(link, ids, lambda letter: [])
+    return await _remove(connection, ids, lambda letter: [])
 
 
 async def _remove(
-    link: StoreLink, ids: Sequence[str], rows_of: Callable[[DeadLetter], list[tuple[bytes, bytes]]]
+    connection: StoreConnection,
+    ids: Sequence[str],
+    rows_of: Callable[[DeadLetter], list[tuple[bytes, bytes]]],
 ) -> list[str]:
     wanted, removed = [_key_of(each) for each in dict.fromkeys(ids)], []
     for at in range(0, len(wanted), _PAGE):
-        async with link.time_limit():
+        async with connection.time_limit():
             writes = [
-                Write(row.key, row.stamp, link.stamp(), None, rows_of(DeadLetter.of(row.value)))
-                for row in await link.get(wanted[at : at + _PAGE])
+                Write(
+                    row.key,
+                    row.stamp,
+                    connection.new_row_version(),
+                    None,
+                    rows_of(DeadLetter.of(row.value)),
+                )
+                for row in await connection.get(wanted[at : at + _PAGE])
                 if row is not None
             ]
-            applied = await asyncio.gather(*map(link.write, writes))
+            applied = await asyncio.gather(*map(connection.write, writes))
         removed += [
             _id_of(write.key) for write, is_done in zip(writes, applied, strict=True) if is_done
         ]
@@ -134,14 +145,14 @@ def _key_of(letter_id: str) -> bytes:
     return DEAD_LETTERS + (bytes.fromhex(letter_id) if _ID.fullmatch(letter_id) else b"")
 
 
-def _info_of(row: Row) -> LetterInfo:
+def _info_of(row: Row) -> DeadLetterInfo:
     letter = DeadLetter.of(row.value)
     common = (_id_of(row.key), letter.at, letter.type, letter.key, letter.kind, letter.attempts)
     error = error_text(letter.error), error_traceback(letter.error)
     if letter.kind == "job":
         submitted = Submitted.of(letter.content)
         head, given = Head.of(submitted.head), JobInput.of(submitted.given)
-        return LetterInfo(*common, *error, plain_of(given.value), job=head.id, flow=head.flow)
+        return DeadLetterInfo(*common, *error, plain_of(given.value), job=head.id, flow=head.flow)
     stored = Stored.of(letter.content)
     sender = Name(*stored.sender) if stored.sender else None
-    return LetterInfo(*common, *error, plain_message(stored), sender)
+    return DeadLetterInfo(*common, *error, plain_message(stored), sender)

@@ -14,7 +14,7 @@ from holon_transports.errors import CodecError
 
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.host import types_of
 from holon_actors.durable.entities.placement import HostInfo, Hosts
@@ -169,40 +169,40 @@ class StateReport:
 
 
 async def _read(
-    link: StoreLink, ranges: Sequence[Range], counted: Sequence[Range] = ()
+    connection: StoreConnection, ranges: Sequence[Range], counted: Sequence[Range] = ()
 ) -> Snapshot:
-    async with link.time_limit():
-        return await link.read(ranges, counted)
+    async with connection.time_limit():
+        return await connection.read(ranges, counted)
 
 
 # --- types ---
 
 
-async def entity_types(link: StoreLink, most: int | None = None) -> list[TypeInfo]:
+async def entity_types(connection: StoreConnection, limit: int | None = None) -> list[TypeInfo]:
     """Return the types that are stored or hosted, by name. The store counts, so no entity is
-    transferred. With `most`, it stops counting there.
+    transferred. With `limit`, it stops counting there.
     """
-    snapshot = await _read(link, [keys.under(keys.LEASES)])
+    snapshot = await _read(connection, [keys.under(keys.LEASES)])
     hosts = _hosts_in(snapshot.rows[0])
     names = {keys.text(name): name for host in hosts.by_engine.values() for name in host.versions}
     for prefix in (HEADS, _INBOXES):
-        names = await _types_under(link, prefix) | names
+        names = await _types_under(connection, prefix) | names
     found = []
     for part, name in names.items():
         of_type = hosts.of_type(name)
         only_read = [keys.under(EMPTY_HEADS + keys.text(host.engine) + part) for host in of_type]
-        stored = [keys.under(HEADS + part, most), keys.under(_INBOXES + part, most)]
-        count, waiting, *empty = (await _read(link, [], [*stored, *only_read])).counts
+        stored = [keys.under(HEADS + part, limit), keys.under(_INBOXES + part, limit)]
+        count, waiting, *empty = (await _read(connection, [], [*stored, *only_read])).counts
         summaries = [_summary(host, name, snapshot.now) for host in of_type]
-        count = count if count == most else count - sum(empty)
+        count = count if count == limit else count - sum(empty)
         found.append(TypeInfo(name, count, waiting, summaries))
     return sorted(found, key=lambda each: each.type)
 
 
-async def _types_under(link: StoreLink, prefix: bytes) -> dict[bytes, str]:
+async def _types_under(connection: StoreConnection, prefix: bytes) -> dict[bytes, str]:
     """Return the types that have rows under a prefix, by their part of a key."""
     found, start = {}, prefix
-    while rows := (await _read(link, [Range(start, keys.after(prefix), 1)])).rows[0]:
+    while rows := (await _read(connection, [Range(start, keys.after(prefix), 1)])).rows[0]:
         start = keys.with_next_text(rows[0].key, prefix)
         part = start[len(prefix) :]
         is_head = prefix == HEADS
@@ -230,7 +230,11 @@ def _summary(host: HostInfo, entity_type: str, now: float) -> HostSummary:
 
 
 async def list_entities(
-    link: StoreLink, entity_type: str, prefix: str = "", after: str | None = None, most: int = 100
+    connection: StoreConnection,
+    entity_type: str,
+    prefix: str = "",
+    after: str | None = None,
+    limit: int = 100,
 ) -> list[EntityInfo]:
     """Return the stored and the active entities whose keys begin with `prefix`. For the next page,
     pass the last key as `after`. They are in the order of their keys, by the first 64 bytes.
@@ -242,9 +246,9 @@ async def list_entities(
     if after is not None:
         start = max(start, Name(entity_type, after).head + b"\x00")
     found: list[EntityInfo] = []
-    while len(found) < most and start < wanted.end:
-        page = Range(start, wanted.end, min(most, _PAGE))
-        rows, leases = (await _read(link, [page, keys.under(keys.LEASES)])).rows
+    while len(found) < limit and start < wanted.end:
+        page = Range(start, wanted.end, min(limit, _PAGE))
+        rows, leases = (await _read(connection, [page, keys.under(keys.LEASES)])).rows
         engines = _hosts_in(leases).by_engine
         for head in (EntityHead.of(row.value) for row in rows):
             owner = head.owner if head.owner in engines else None
@@ -252,17 +256,17 @@ async def list_entities(
                 rest = head.events, head.wake_at, head.failure[3] if head.failure else None
                 found.append(EntityInfo(head.type, head.key, head.version, owner, *rest))
         start = rows[-1].key + b"\x00" if len(rows) == page.limit else wanted.end
-    return found[:most]
+    return found[:limit]
 
 
 async def describe_entity(
-    link: StoreLink, entity_type: str, key: str, most: int = 20
+    connection: StoreConnection, entity_type: str, key: str, limit: int = 20
 ) -> EntityDetails:
-    """Return an entity as of one moment, with at most `most` of its waiting messages."""
+    """Return an entity as of one moment, with at most `limit` of its waiting messages."""
     name = Name(entity_type, key)
     own = [keys.only(name.head), keys.only(name.large_state), keys.under(name.reminders)]
-    ranges = [*own, keys.under(name.inbox, most), keys.under(keys.LEASES)]
-    snapshot = await _read(link, ranges, [keys.under(name.inbox)])
+    ranges = [*own, keys.under(name.inbox, limit), keys.under(keys.LEASES)]
+    snapshot = await _read(connection, ranges, [keys.under(name.inbox)])
     heads, large, reminder_rows, inbox, leases = snapshot.rows
     head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
     owner = _hosts_in(leases).by_engine.get(head.owner or "")
@@ -297,26 +301,28 @@ def _waiting(stored: Stored) -> WaitingMessage:
 
 
 async def read_history(
-    link: StoreLink, entity_type: str, key: str, after: int = 0, most: int = 100
+    connection: StoreConnection, entity_type: str, key: str, after: int = 0, limit: int = 100
 ) -> list[Event]:
-    """Return at most `most` events, from the one behind `after`."""
+    """Return at most `limit` events, from the one behind `after`."""
     prefix = Name(entity_type, key).history
-    page = Range(prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), most)
-    (rows,) = (await _read(link, [page])).rows
+    page = Range(prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), limit)
+    (rows,) = (await _read(connection, [page])).rows
     return [Event(int.from_bytes(row.key[len(prefix) :]), *plain_of(row.value)) for row in rows]
 
 
 # --- new code ---
 
 
-async def check_states(link: StoreLink, classes: Iterable[type[Entity[Any]]]) -> StateReport:
+async def check_states(
+    connection: StoreConnection, classes: Iterable[type[Entity[Any]]]
+) -> StateReport:
     """Read all stored states as if `classes` were the only code. It runs their `upgrade`, but no
     hook and no handler. Raises `ConfigError` for an invalid class.
     """
     kinds, checked, problems = types_of(classes), 0, list[StateProblem]()
-    for each in await entity_types(link):
+    for each in await entity_types(connection):
         if each.type in kinds:
-            of_type = await _check_type(link, kinds[each.type])
+            of_type = await _check_type(connection, kinds[each.type])
             checked += of_type.checked
             problems += of_type.problems
         elif each.count or each.waiting:
@@ -326,15 +332,15 @@ async def check_states(link: StoreLink, classes: Iterable[type[Entity[Any]]]) ->
     return StateReport(checked, problems)
 
 
-async def _check_type(link: StoreLink, kind: EntityType) -> StateReport:
+async def _check_type(connection: StoreConnection, kind: EntityType) -> StateReport:
     page, checked = keys.under(HEADS + keys.text(kind.name), _PAGE), 0
     problems: list[StateProblem] = []
-    while rows := (await _read(link, [page])).rows[0]:
+    while rows := (await _read(connection, [page])).rows[0]:
         heads = [head for row in rows if (head := EntityHead.of(row.value)).version]
         found = [_problem_of(kind, head, head.state) for head in heads if head.state]
         large = [Name(head.type, head.key) for head in heads if not head.state]
         for at in range(0, len(large), _LARGE_PAGE):
-            found += await _check_large(link, kind, large[at : at + _LARGE_PAGE])
+            found += await _check_large(connection, kind, large[at : at + _LARGE_PAGE])
         checked += len(found)
         problems += filter(None, found)
         page = page._replace(start=rows[-1].key + b"\x00")
@@ -342,11 +348,11 @@ async def _check_type(link: StoreLink, kind: EntityType) -> StateReport:
 
 
 async def _check_large(
-    link: StoreLink, kind: EntityType, names: Sequence[Name]
+    connection: StoreConnection, kind: EntityType, names: Sequence[Name]
 ) -> list[StateProblem | None]:
     """Read the heads again, as a state and its version must be of the same moment."""
     ranges = [keys.only(key) for name in names for key in (name.head, name.large_state)]
-    rows, found = (await _read(link, ranges)).rows, []
+    rows, found = (await _read(connection, ranges)).rows, []
     for heads, large in zip(rows[::2], rows[1::2], strict=True):
         if heads and (head := EntityHead.of(heads[0].value)).version:
             found.append(_problem_of(kind, head, large[0].value if large else head.state))

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
@@ -87,7 +87,7 @@ async def check_jobs(
     try:
         async with Engine() as engine, aclosing(_unfinished(jobs)) as pages:
             async for heads in pages:
-                problems += await _check_page(jobs.link, engine, registry, heads)
+                problems += await _check_page(jobs.connection, engine, registry, heads)
                 checked += len(heads)
     finally:
         if opened is not store:
@@ -99,22 +99,24 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
     """Yield the unfinished jobs in pages. A page is one snapshot of all statuses of a flow, so a
     job that changes its status meanwhile is neither missed nor repeated.
     """
-    link = jobs.link
-    async with link.time_limit():
+    connection = jobs.connection
+    async with connection.time_limit():
         lists = await jobs.lists(_UNFINISHED)
     starts = [keys.listed(status) for status in _UNFINISHED]
     names = {each[len(start) :] for each in lists for start in starts if each.startswith(start)}
     for name in sorted(names):
         prefixes, after = [start + name for start in starts], b""
         while True:
-            async with link.time_limit():
-                found = await link.read([Range(p + after, keys.after(p), _PAGE) for p in prefixes])
+            async with connection.time_limit():
+                found = await connection.read(
+                    [Range(p + after, keys.after(p), _PAGE) for p in prefixes]
+                )
                 ordered = [
                     [(row.key[len(prefix) :], row.value) for row in rows]
                     for prefix, rows in zip(prefixes, found.rows, strict=True)
                 ]
                 page = list(islice(merge(*ordered), _PAGE))
-                rows = await link.get([keys.head(unpack(value)[0]) for _, value in page])
+                rows = await connection.get([keys.head(unpack(value)[0]) for _, value in page])
             heads = (Head.of(row.value) for row in rows if row is not None)
             yield [head for head in heads if head.status not in FINISHED]
             if len(page) < _PAGE:
@@ -123,20 +125,20 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
 
 
 async def _check_page(
-    link: StoreLink, engine: Engine, registry: Registry, heads: Sequence[Head]
+    connection: StoreConnection, engine: Engine, registry: Registry, heads: Sequence[Head]
 ) -> list[JobProblem]:
     found: dict[str, JobProblem | None] = {}
     pending = iter(heads)
 
     async def check() -> None:
         for head in pending:
-            found[head.id] = await _problem_of(link, engine, registry, head)
+            found[head.id] = await _problem_of(connection, engine, registry, head)
 
-    checks = [link.loop.create_task(check()) for _ in range(_AT_ONCE)]
+    checks = [connection.loop.create_task(check()) for _ in range(_AT_ONCE)]
     try:
         while (await asyncio.wait(checks, timeout=_PROBE_S))[1]:
-            async with link.time_limit():  # a pure step may take any time, but a read may not
-                await link.read([])
+            async with connection.time_limit():  # a pure step may take any time, but a read may not
+                await connection.read([])
         await asyncio.gather(*checks)
     finally:
         for task in checks:
@@ -146,11 +148,11 @@ async def _check_page(
 
 
 async def _problem_of(
-    link: StoreLink, engine: Engine, registry: Registry, head: Head
+    connection: StoreConnection, engine: Engine, registry: Registry, head: Head
 ) -> JobProblem | None:
     job = head.id, head.flow, head.version, head.status
     flow = registry.flow_of(head, Peers())
     if flow is None:
         return JobProblem(*job, "flow-missing", None, f"there is no flow {head.flow!r}")
-    pause = await check_job(link, engine, flow, head, copy_context())
+    pause = await check_job(connection, engine, flow, head, copy_context())
     return None if pause is None else JobProblem(*job, pause.reason, pause.step, pause.detail)

@@ -34,7 +34,7 @@ class Search:
     status: str | None = None
     flow: str | None = None
     after: bytes = b""
-    most: int = 50
+    limit: int = 50
 
     def matches(self, head: Head) -> bool:
         """Return whether a job is one of those."""
@@ -73,13 +73,13 @@ async def _lists(jobs: JobStore, search: Search) -> list[bytes]:
 
 
 async def _newest(jobs: JobStore, search: Search) -> Found:
-    prefixes, after, most = await _lists(jobs, search), search.after, search.most
-    ranges = [Range(p, p + after if after else keys.after(p), most + 1, True) for p in prefixes]
+    prefixes, after, limit = await _lists(jobs, search), search.after, search.limit
+    ranges = [Range(p, p + after if after else keys.after(p), limit + 1, True) for p in prefixes]
     lists = [
         [(row.key[len(prefix) :], row.value) for row in rows]
-        for prefix, rows in zip(prefixes, (await jobs.link.read(ranges)).rows, strict=True)
+        for prefix, rows in zip(prefixes, (await jobs.connection.read(ranges)).rows, strict=True)
     ]
-    found = islice(merge(*lists, reverse=True), most + 1)
+    found = islice(merge(*lists, reverse=True), limit + 1)
     return await _page(jobs, [(place, unpack(value)[0]) for place, value in found], search)
 
 
@@ -90,9 +90,11 @@ async def _by_id_in_lists(jobs: JobStore, search: Search) -> Found | None:
     else:
         prefixes = await _lists(jobs, search)
     ranges = [keys.under(prefix, LISTED_MAX + 1) for prefix in prefixes]
-    if sum((await jobs.link.read([], ranges)).counts) > LISTED_MAX:
+    if sum((await jobs.connection.read([], ranges)).counts) > LISTED_MAX:
         return None
-    ids = (unpack(row.value)[0] for rows in (await jobs.link.read(ranges)).rows for row in rows)
+    ids = (
+        unpack(row.value)[0] for rows in (await jobs.connection.read(ranges)).rows for row in rows
+    )
     found = sorted((keys.job(each), each) for each in ids if each.startswith(search.prefix))
     return await _page(jobs, [each for each in found if each[0] > search.after], search)
 
@@ -106,11 +108,11 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
     heads, last = list[Head](), search.after
     for _ in range(TESTED_MAX):
         rest = Range(max(start, last + b"\xff") if last else start, end, 1)
-        (rows,) = (await jobs.link.read([rest])).rows
+        (rows,) = (await jobs.connection.read([rest])).rows
         if not rows:
             return Found(heads)
         if search.matches(head := Head.of(rows[0].value)):
-            if len(heads) == search.most:
+            if len(heads) == search.limit:
                 return Found(heads, last)
             heads.append(head)
         last = keys.with_next_text(rows[0].key, every_job)
@@ -119,11 +121,11 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
 
 async def _page(jobs: JobStore, found: Sequence[tuple[bytes, str]], search: Search) -> Found:
     """Return the first page of these places and ids."""
-    heads = await _heads(jobs, [job_id for _, job_id in found[: search.most]], search)
-    return Found(heads, found[search.most - 1][0] if len(found) > search.most else None)
+    heads = await _heads(jobs, [job_id for _, job_id in found[: search.limit]], search)
+    return Found(heads, found[search.limit - 1][0] if len(found) > search.limit else None)
 
 
 async def _heads(jobs: JobStore, ids: Sequence[str], search: Search) -> list[Head]:
     """Return those of these jobs that still exist, and still match."""
-    rows = await jobs.link.get([keys.head(each) for each in ids])
+    rows = await jobs.connection.get([keys.head(each) for each in ids])
     return [head for row in rows if row is not None and search.matches(head := Head.of(row.value))]

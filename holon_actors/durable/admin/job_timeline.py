@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Record
 from holon_actors.storage.store import Range
@@ -28,7 +28,7 @@ class Window:
     end: int | None = None
     only: str | None = None  # one of `FILTERS`
     name: str = ""  # a part of the name
-    most: int = 100
+    limit: int = 100
 
     @property
     def is_filtered(self) -> bool:
@@ -41,20 +41,20 @@ class Window:
         return has_status and self.name.casefold() in record.name.casefold()
 
 
-async def read_timeline(link: StoreLink, job_id: str, window: Window) -> dict[str, Any]:
+async def read_timeline(connection: StoreConnection, job_id: str, window: Window) -> dict[str, Any]:
     """Return the `entries` in a window, the `total` of all, the number `before` them, and where the
     `earlier` and the `later` window are, if there are any.
     """
     prefix = keys.records(job_id)
-    records, has_more = await _read_window(link, prefix, window)
+    records, has_more = await _read_window(connection, prefix, window)
     before = Range(prefix, prefix + keys.number(records[0].seq if records else 0))
-    total, skipped = (await link.read([], [keys.under(prefix), before])).counts
+    total, skipped = (await connection.read([], [keys.under(prefix), before])).counts
     is_forward = window.start is not None
     has_earlier = skipped > 0 if is_forward else has_more
     has_later = has_more if is_forward else window.end is not None
     if not window.is_filtered:
         has_later = has_later and skipped + len(records) < total
-    attempts = await _attempts(link, prefix, records, is_whole=len(records) == total)
+    attempts = await _attempts(connection, prefix, records, is_whole=len(records) == total)
     return {
         "entries": [_entry(record, attempts.get(record.seq, 1)) for record in records],
         "total": total,
@@ -64,24 +64,26 @@ async def read_timeline(link: StoreLink, job_id: str, window: Window) -> dict[st
     }
 
 
-async def _read_window(link: StoreLink, prefix: bytes, window: Window) -> tuple[list[Record], bool]:
+async def _read_window(
+    connection: StoreConnection, prefix: bytes, window: Window
+) -> tuple[list[Record], bool]:
     """Return the records in order, and whether there are more in the direction of reading."""
-    is_reverse, size = window.start is None, _SCAN if window.is_filtered else window.most + 1
+    is_reverse, size = window.start is None, _SCAN if window.is_filtered else window.limit + 1
     start = prefix + keys.number(window.start or 0)
     has_end = is_reverse and window.end is not None
     end = prefix + keys.number(window.end or 0) if has_end else keys.after(prefix)
     found: list[Record] = []
-    while len(found) <= window.most:
-        (rows,) = (await link.read([Range(start, end, size, is_reverse)])).rows
+    while len(found) <= window.limit:
+        (rows,) = (await connection.read([Range(start, end, size, is_reverse)])).rows
         found += filter(window.shows, (Record.of(row.value) for row in rows))
         if len(rows) < size:
             break
         start, end = (start, rows[-1].key) if is_reverse else (rows[-1].key + b"\x00", end)
-    return sorted(found[: window.most], key=lambda each: each.seq), len(found) > window.most
+    return sorted(found[: window.limit], key=lambda each: each.seq), len(found) > window.limit
 
 
 async def _attempts(
-    link: StoreLink, prefix: bytes, records: Sequence[Record], *, is_whole: bool
+    connection: StoreConnection, prefix: bytes, records: Sequence[Record], *, is_whole: bool
 ) -> dict[int, int]:
     """Return the number of each record's last attempt. The attempts of a `retry` are records with
     one key, so the others are read only if a record repeats a call.
@@ -99,7 +101,9 @@ async def _attempts(
         for record in records:
             count(record)
     else:
-        async for rows in link.scan(Range(prefix, prefix + keys.number(repeated[-1].seq + 1))):
+        async for rows in connection.scan(
+            Range(prefix, prefix + keys.number(repeated[-1].seq + 1))
+        ):
             for row in rows:
                 count(Record.of(row.value))
     return found

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
-from holon_actors.durable.admin.dead_letters import count_letters
+from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
 from holon_actors.durable.client.job_store import JobStore
@@ -17,7 +17,7 @@ from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Event, Head, JobInput, Lease, Outcome, Record, unpack
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import OFFER
+from holon_actors.durable.rows.schedule_layouts import SCHEDULING
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Row
 
@@ -27,8 +27,8 @@ __all__ = [
     "engines",
     "flows",
     "job_values",
+    "json_text",
     "schedules",
-    "shown",
     "step_details",
     "summary",
     "summary_of",
@@ -43,7 +43,7 @@ _ERROR_MAX = 300  # characters, in a list
 _VALUE_MAX = 100_000  # characters
 
 
-def shown(value: Any) -> str:
+def json_text(value: Any) -> str:
     """Return a value as JSON text. A browser would round large numbers, and refuse NaN."""
     text = json.dumps(value, indent=2, ensure_ascii=False, default=repr)
     left_out = len(text) - _VALUE_MAX
@@ -71,10 +71,10 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
     flow the newest job that has failed recently.
     """
     counted = [keys.under(keys.listed(status), COUNT_MAX) for status in STATUSES]
-    snapshot = await jobs.link.read([keys.under(keys.LEASES)], counted)
+    snapshot = await jobs.connection.read([keys.under(keys.LEASES)], counted)
     counts = dict(zip(STATUSES, snapshot.counts, strict=True))
-    paused = await find_jobs(jobs, Search(status="paused", most=_PAUSED_SHOWN))
-    failed = (await find_jobs(jobs, Search(status="failed", most=_FAILED_READ))).heads
+    paused = await find_jobs(jobs, Search(status="paused", limit=_PAUSED_SHOWN))
+    failed = (await find_jobs(jobs, Search(status="failed", limit=_FAILED_READ))).heads
     since = snapshot.now - _RECENT_S
     recent = {head.flow: head for head in reversed(failed) if (head.stopped_at or 0) > since}
     peers = Peers.of(snapshot.rows[0], snapshot.now)
@@ -90,7 +90,7 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
             if (reason := peers.why_queued(head))
         ],
         "engines": len(peers.leases),
-        "dead_letters": await count_letters(jobs.link, COUNT_MAX),
+        "dead_letters": await count_dead_letters(jobs.connection, COUNT_MAX),
     }
 
 
@@ -101,8 +101,10 @@ async def flows(jobs: JobStore) -> dict[str, Any]:
 
 async def _firsts(jobs: JobStore, lists: Sequence[bytes]) -> list[Head]:
     """Return the oldest job of each list."""
-    firsts = (await jobs.link.read([keys.under(prefix, 1) for prefix in lists])).rows
-    found = await jobs.link.get([keys.head(unpack(rows[0].value)[0]) for rows in firsts if rows])
+    firsts = (await jobs.connection.read([keys.under(prefix, 1) for prefix in lists])).rows
+    found = await jobs.connection.get(
+        [keys.head(unpack(rows[0].value)[0]) for rows in firsts if rows]
+    )
     return [Head.of(row.value) for row in found if row is not None]
 
 
@@ -119,7 +121,7 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
         keys.only(keys.messages(job_id, head.nonce)),
     ]
     ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
-    snapshot = await jobs.link.read(ranges)
+    snapshot = await jobs.connection.read(ranges)
     leases, pending, invalid, cancel, *outcome = snapshot.rows
     peers = Peers.of(leases, snapshot.now)
     is_queued = head.ready_at is not None or head.status == "queued"
@@ -146,18 +148,18 @@ def _events(rows: Sequence[Row], *, with_values: bool) -> list[dict[str, Any]]:
     for event in sorted((Event.of(row.value) for row in rows), key=lambda each: each.sent_at):
         found.append({"name": event.name, "sent_at": event.sent_at, "is_valid": not event.error})
         if with_values:
-            found[-1] |= {"value": shown(plain_of(event.value).value), "error": event.error}
+            found[-1] |= {"value": json_text(plain_of(event.value).value), "error": event.error}
     return found
 
 
 async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     """Return the input of a job, and its result if it is done."""
-    given, ending = await jobs.link.get([keys.job_input(job_id), keys.outcome(job_id)])
+    given, outcome_row = await jobs.connection.get([keys.job_input(job_id), keys.outcome(job_id)])
     found = {}
     if given is not None:
-        found["input"] = shown(plain_of(JobInput.of(given.value).value).value)
-    if ending is not None and not (outcome := Outcome.of(ending.value)).is_error:
-        found["result"] = shown(plain_of(outcome.data).value)
+        found["input"] = json_text(plain_of(JobInput.of(given.value).value).value)
+    if outcome_row is not None and not (outcome := Outcome.of(outcome_row.value)).is_error:
+        found["result"] = json_text(plain_of(outcome.data).value)
     return found
 
 
@@ -166,7 +168,7 @@ async def step_details(
 ) -> dict[str, Any]:
     """Return the idempotency key of a step, and its traceback or its result."""
     wanted = [keys.records(job_id) + keys.number(seq), keys.results(job_id) + keys.number(seq)]
-    row, large = await jobs.link.get(wanted)
+    row, large = await jobs.connection.get(wanted)
     if row is None:
         return {"is_gone": True}
     record = Record.of(row.value)
@@ -175,7 +177,7 @@ async def step_details(
     if data and record.status == "failed":
         found["traceback"] = error_traceback(data)
     elif data and record.status == "done" and record.kind != "sleep" and with_values:
-        found["result"] = shown(plain_of(data).value)
+        found["result"] = json_text(plain_of(data).value)
     return found
 
 
@@ -184,10 +186,10 @@ async def step_details(
 
 async def engines(jobs: JobStore) -> dict[str, Any]:
     """Return the engines that have a lease, expired or not, in the order of their start."""
-    snapshot = await jobs.link.read([keys.under(keys.LEASES)])
+    snapshot = await jobs.connection.read([keys.under(keys.LEASES)])
     leases = Peers(Lease.of(row.value) for row in snapshot.rows[0]).leases
     owned = [keys.under(keys.owned(lease.engine), COUNT_MAX) for lease in leases]
-    counts, hosts = (await jobs.link.read([], owned)).counts, Hosts(leases).by_engine
+    counts, hosts = (await jobs.connection.read([], owned)).counts, Hosts(leases).by_engine
     found = []
     for lease, count in zip(leases, counts, strict=True):
         host = hosts.get(lease.engine)
@@ -200,10 +202,10 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
                 "started_at": lease.started_at,
                 "jobs": count,
                 "flows": lease.flows,
-                "lacking": lease.lacking,
+                "lacking": lease.missing_labels,
                 "labels": lease.labels,
                 "entities": sorted(host.versions) if host else [],
-                "schedules": sorted(lease.offers.get(OFFER, ())),
+                "schedules": sorted(lease.capabilities.get(SCHEDULING, ())),
             }
         )
     return {"engines": found}
@@ -211,8 +213,8 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
 
 async def schedules(jobs: JobStore) -> dict[str, Any]:
     """Return the schedules, each with the status of its last job if that is still stored."""
-    found = await read_schedules(jobs.link)
-    rows = await jobs.link.get([keys.head(each.last_job or "") for each in found])
+    found = await read_schedules(jobs.connection)
+    rows = await jobs.connection.get([keys.head(each.last_job or "") for each in found])
     return {
         "schedules": [
             asdict(each) | {"last_status": row and Head.of(row.value).status}

@@ -51,7 +51,7 @@ def plain_message(stored: Stored) -> Plain:
 
 async def plain_result(client: JobClient, job_id: str) -> Any:
     """Wait for a job, and return its result as JSON data. Raises as `await job` does."""
-    head, outcome = await client._ending_of(job_id)
+    head, outcome = await client._final_state_of(job_id)
     if outcome is None:
         raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
     if outcome.is_error:

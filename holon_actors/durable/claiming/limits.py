@@ -8,7 +8,7 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import Any
 
-from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 from holon_actors.durable.replay.calls import Limit, Permit
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import pack, unpack
@@ -25,8 +25,8 @@ _STARVED_S = 1.0  # without a slot, after which an engine asks the others to lea
 class Slots:
     """A semaphore whose waiters go by priority, and then by arrival."""
 
-    def __init__(self, most: int) -> None:
-        self._free = most
+    def __init__(self, size: int) -> None:
+        self._free = size
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._arrivals = 0
 
@@ -66,10 +66,12 @@ class _GlobalSlots:
     engine has no lease. Rows are never deleted, so that a late duplicate of a write has no effect.
     """
 
-    def __init__(self, link: StoreLink, engine: str, limit: Limit, spawn: Spawn) -> None:
-        self._link, self._engine, self._spawn = link, engine, spawn
+    def __init__(
+        self, connection: StoreConnection, engine: str, limit: Limit, spawn: Spawn
+    ) -> None:
+        self._connection, self._engine, self._spawn = connection, engine, spawn
         self._prefix = keys.slots(limit.key)
-        self._keys = [self._prefix + keys.number(at) for at in range(1, limit.most + 1)]
+        self._keys = [self._prefix + keys.number(at) for at in range(1, limit.size + 1)]
         self._turn_key = self._prefix + keys.number(0)  # the engine that has waited for too long
         self._held: set[bytes] = set()
         self._waiting: list[tuple[int, int, asyncio.Future[Release]]] = []
@@ -78,7 +80,7 @@ class _GlobalSlots:
         self._was_freed = asyncio.Event()
 
     async def acquire(self, priority: int) -> Release:
-        future: asyncio.Future[Release] = self._link.loop.create_future()
+        future: asyncio.Future[Release] = self._connection.loop.create_future()
         self._arrivals += 1
         heappush(self._waiting, (-priority, self._arrivals, future))
         if not self._is_serving:
@@ -97,15 +99,15 @@ class _GlobalSlots:
         return self._waiting[0][2] if self._waiting else None
 
     async def _serve(self) -> None:
-        link = self._link
-        served_at = link.local_time()
+        connection = self._connection
+        served_at = connection.local_time()
         try:
             while self._next_waiting() is not None:
                 self._was_freed.clear()
-                is_starved = link.local_time() - served_at > _STARVED_S
+                is_starved = connection.local_time() - served_at > _STARVED_S
                 if await self._take_free(is_starved) or self._held:
-                    served_at = link.local_time()
-                timer = link.loop.call_later(POLL_S, self._was_freed.set)
+                    served_at = connection.local_time()
+                timer = connection.loop.call_later(POLL_S, self._was_freed.set)
                 if self._next_waiting() is not None:
                     await self._was_freed.wait()
                 timer.cancel()
@@ -113,9 +115,9 @@ class _GlobalSlots:
             self._is_serving = False
 
     async def _take_free(self, is_starved: bool) -> bool:
-        link, own = self._link, self._engine
-        snapshot = await link.read(
-            [keys.under(self._prefix), keys.under(keys.LEASES)], patient=True
+        connection, own = self._connection, self._engine
+        snapshot = await connection.read(
+            [keys.under(self._prefix), keys.under(keys.LEASES)], retry_config_errors=True
         )
         rows, alive = {row.key: row for row in snapshot.rows[0]}, {r.key for r in snapshot.rows[1]}
         if keys.lease(own) not in alive:
@@ -133,16 +135,22 @@ class _GlobalSlots:
 
         free = [key for key in self._keys if is_free(key)][: len(self._waiting)]
         writes = [self._write(key, rows.get(key), own) for key in free]
-        applied = await asyncio.gather(*(link.write(write, patient=True) for write in writes))
+        applied = await asyncio.gather(
+            *(connection.write(write, retry_config_errors=True) for write in writes)
+        )
         for write in (write for write, is_own in zip(writes, applied, strict=True) if is_own):
             self._hand_over(write)
         if (next_engine is not None) if any(applied) else (is_starved and next_engine is None):
             until = 0.0 if any(applied) else snapshot.now + 2 * _STARVED_S
-            await link.write(self._write(self._turn_key, turn, own, until), patient=True)
+            await connection.write(
+                self._write(self._turn_key, turn, own, until), retry_config_errors=True
+            )
         return any(applied)
 
     def _write(self, key: bytes, row: Row | None, *values: object) -> Write:
-        return Write(key, row.stamp if row else ABSENT, self._link.stamp(), pack(*values))
+        return Write(
+            key, row.stamp if row else ABSENT, self._connection.new_row_version(), pack(*values)
+        )
 
     def _hand_over(self, taken: Write) -> None:
         self._held.add(taken.key)
@@ -156,15 +164,15 @@ class _GlobalSlots:
             self._held.discard(taken.key)
             self._was_freed.set()
 
-        write = Write(taken.key, taken.stamp, self._link.stamp(), pack(None))
-        self._link.write(write, patient=True).add_done_callback(freed)
+        write = Write(taken.key, taken.stamp, self._connection.new_row_version(), pack(None))
+        self._connection.write(write, retry_config_errors=True).add_done_callback(freed)
 
 
 class Limits:
     """The slots of all limits of an engine."""
 
-    def __init__(self, link: StoreLink, engine: str, spawn: Spawn) -> None:
-        self._link, self._engine, self._spawn = link, engine, spawn
+    def __init__(self, connection: StoreConnection, engine: str, spawn: Spawn) -> None:
+        self._connection, self._engine, self._spawn = connection, engine, spawn
         self._slots: dict[Limit, Slots | _GlobalSlots] = {}
 
     async def hold(self, permit: Permit, priority: int) -> None:
@@ -174,13 +182,13 @@ class Limits:
             if permit.release is None:
                 permit.release = await self._slots_of(permit.limit).acquire(priority)
                 if permit.has_ended:
-                    permit.give_back()
+                    permit.free_slot()
 
     def _slots_of(self, limit: Limit) -> Slots | _GlobalSlots:
         if limit not in self._slots:
             self._slots[limit] = (
-                _GlobalSlots(self._link, self._engine, limit, self._spawn)
+                _GlobalSlots(self._connection, self._engine, limit, self._spawn)
                 if limit.is_global
-                else Slots(limit.most)
+                else Slots(limit.size)
             )
         return self._slots[limit]

@@ -15,7 +15,7 @@ from holon_actors.durable.rows.layouts import unpack
 from holon_actors.storage.store import Range
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import Host
+    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["UnknownChildren"]
 
@@ -25,19 +25,22 @@ _EVERY_S = 2.0
 class UnknownChildren:
     """Replays the parent of the first queued job of each flow that this engine does not know."""
 
-    def __init__(self, host: Host) -> None:
-        self._host = host
+    def __init__(self, runner: JobRunner) -> None:
+        self._runner = runner
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
 
-    async def look(self) -> Idle:
+    async def check(self) -> Idle:
         """Look at the queue of each flow."""
-        host, start = self._host, keys.QUEUE
+        runner, start = self._runner, keys.QUEUE
         parents: set[bytes] = set()
-        offered = [name for lease in host.leases.peers.leases for name, _ in lease.flows]
-        known = {keys.queue(name) for name in (*offered, *host.registry.names(host.leases.peers))}
+        flow_versions = [name for lease in runner.leases.peers.leases for name, _ in lease.flows]
+        known = {
+            keys.queue(name)
+            for name in (*flow_versions, *runner.registry.names(runner.leases.peers))
+        }
         while True:
             wanted = Range(start, keys.after(keys.QUEUE), 1)
-            (rows,) = (await host.link.read([wanted], patient=True)).rows
+            (rows,) = (await runner.connection.read([wanted], retry_config_errors=True)).rows
             if not rows:
                 self._replayed &= parents
                 return Idle(_EVERY_S)
@@ -49,23 +52,23 @@ class UnknownChildren:
 
     async def _parent_of(self, job_id: str) -> JobRows | None:
         """Return the nearest job above one that this engine can run."""
-        host, job = self._host, await self._job(job_id)
+        runner, job = self._runner, await self._job(job_id)
         while job is not None and job.head.parent is not None:
             parent_id, nonce = job.head.parent
             job = await self._job(parent_id)
             if job is None or job.head.nonce != nonce:
                 break
-            if host.registry.flow_of(job.head, host.leases.peers) is not None:
+            if runner.registry.flow_of(job.head, runner.leases.peers) is not None:
                 return job
         return None
 
     async def _job(self, job_id: str) -> JobRows | None:
-        (row,) = await self._host.link.get([keys.head(job_id)], patient=True)
-        return self._host.unreadable.job_of(row)
+        (row,) = await self._runner.connection.get([keys.head(job_id)], retry_config_errors=True)
+        return self._runner.unreadable.job_of(row)
 
     async def _replay(self, parent: JobRows) -> None:
         head = parent.head
         if head.status == "waiting" and head.owner is None and head.nonce not in self._replayed:
-            claimed = self._host.claim(parent)
+            claimed = self._runner.claim(parent)
             if claimed is not None and await claimed:
                 self._replayed.add(head.nonce)

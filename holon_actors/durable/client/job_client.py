@@ -14,7 +14,7 @@ from typing import Any, Generic, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import check_id, new_job
-from holon_actors.durable.client.outcomes import Ending
+from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
 from holon_actors.durable.codec import values
@@ -82,7 +82,7 @@ class DurableJob(Generic[T]):
         return self._result().__await__()
 
     async def _result(self) -> Any:
-        self._head, outcome = await self._client._ending_of(self._id)
+        self._head, outcome = await self._client._final_state_of(self._id)
         head = self._head
         if outcome is None:
             raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
@@ -117,10 +117,10 @@ class JobClient:
         """The jobs, for the running event loop."""
         loop, pid = asyncio.get_running_loop(), os.getpid()
         own = self._own_jobs
-        if own is not None and own.link.loop is loop and pid == self._pid:
+        if own is not None and own.connection.loop is loop and pid == self._pid:
             return own
         found: JobStore | None = getattr(self._of_thread, "jobs", None)
-        if found is None or found.link.loop is not loop or self._of_thread.pid != pid:
+        if found is None or found.connection.loop is not loop or self._of_thread.pid != pid:
             found = self._of_thread.jobs = JobStore(self._store, self._retention_s)
             self._of_thread.pid = pid
         return found
@@ -134,15 +134,15 @@ class JobClient:
     def _result_of(self, data: bytes) -> Any:
         return values.load_as(data, Any)
 
-    async def _ending_of(self, job_id: str) -> Ending:
+    async def _final_state_of(self, job_id: str) -> FinalState:
         jobs = self._jobs
-        is_here = jobs.host is not None and job_id in jobs.host.runs
-        step = None if jobs.host is None else jobs.host.running_step()
+        is_local = jobs.runner is not None and job_id in jobs.runner.runs
+        step = None if jobs.runner is None else jobs.runner.running_step()
         try:
-            ending = without_slot(jobs.outcomes.wait(job_id, is_here=is_here))
-            return await (ending if step is None else step.without_slot(ending))
+            wait = without_slot(jobs.outcomes.wait(job_id, is_local=is_local))
+            return await (wait if step is None else step.without_slot(wait))
         finally:
-            if jobs.host is None:  # nobody shuts a client down
+            if jobs.runner is None:  # nobody shuts a client down
                 jobs.outcomes.close_if_idle()
 
     @overload
@@ -204,14 +204,14 @@ class JobClient:
             CodecError: the input cannot be serialized, or is larger than 16 MB.
         """
         jobs = self._jobs
-        nonce = jobs.link.rng.randbytes(16)
-        job_id = jobs.link.rng.randbytes(16).hex() if id is None else id
+        nonce = jobs.connection.rng.randbytes(16)
+        job_id = jobs.connection.rng.randbytes(16).hex() if id is None else id
         check_id("submit(id)", job_id)
         timeout_s = None if timeout is None else seconds_of("submit(timeout)", timeout)
         delay_s = seconds_of("submit(delay)", delay, zero=True)
         job = new_job(job_id, nonce, flow_or_name, data, name=self._registry.name_of(flow_or_name))
         job.head.priority = level_of(priority)
-        async with jobs.link.time_limit(job_id):
+        async with jobs.connection.time_limit(job_id):
             return DurableJob(self, job_id, await jobs.create(job, delay_s, timeout_s))
 
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002
@@ -237,21 +237,21 @@ class JobClient:
         if name is not None:
             _check_text("jobs(flow)", name)
         jobs = self._jobs
-        async with jobs.link.time_limit():
+        async with jobs.connection.time_limit():
             heads = await jobs.newest(most, STATUSES if status is None else [status], name, before)
         return [info_of(head) for head in heads]
 
     async def schedules(self) -> list[ScheduleInfo]:
         """Return all schedules that an engine of the store has ever started, sorted by name."""
-        link = self._jobs.link
-        async with link.time_limit():
-            return await read_schedules(link)
+        connection = self._jobs.connection
+        async with connection.time_limit():
+            return await read_schedules(connection)
 
     async def describe(self, id: str) -> DurableJobDetails:  # noqa: A002
         """Return a job's status and its steps. Raises `JobNotFound`."""
         _check_text("describe(id)", id)
         jobs = self._jobs
-        async with jobs.link.time_limit(id):
+        async with jobs.connection.time_limit(id):
             return await jobs.describe(id)
 
     async def cancel(self, id: str) -> JobInfo:  # noqa: A002
@@ -263,14 +263,14 @@ class JobClient:
         """
         _check_text("cancel(id)", id)
         jobs = self._jobs
-        async with jobs.link.time_limit(id):
+        async with jobs.connection.time_limit(id):
             head = await jobs.cancel(id)
             if head.status in FINISHED or not (await jobs.peers()).has(head.flow):
                 return info_of(head)
         with suppress(TimeoutError):
             async with asyncio.timeout(CANCEL_WAIT_S):
-                return info_of((await self._ending_of(id))[0])
-        async with jobs.link.time_limit(id):
+                return info_of((await self._final_state_of(id))[0])
+        async with jobs.connection.time_limit(id):
             return info_of((await jobs.find(id)).head)
 
     async def send_event(
@@ -291,7 +291,7 @@ class JobClient:
         if key is not None:
             check_id("send_event(key)", key)
         data, jobs = values.dump(value, any_class=True), self._jobs
-        async with jobs.link.time_limit(id):
+        async with jobs.connection.time_limit(id):
             return await jobs.send_event(id, name, data, key)
 
     async def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002
@@ -307,7 +307,7 @@ class JobClient:
         """
         _check_text("resume(id)", id)
         jobs = self._jobs
-        async with jobs.link.time_limit(id):
+        async with jobs.connection.time_limit(id):
             return DurableJob(self, id, await jobs.resume(id, force=bool(force)))
 
 

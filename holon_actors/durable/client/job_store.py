@@ -16,19 +16,19 @@ from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent,
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import error_traceback
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows import decisions, keys
-from holon_actors.durable.rows.job_rows import INBOX_SIGNALS, JobRows, expiry_of
+from holon_actors.durable.rows.job_rows import INBOX_MARKERS, JobRows, expiry_of
 from holon_actors.durable.rows.layouts import Event, Head, Outcome, Record, pack, unpack
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import key_of
+from holon_actors.durable.rows.schedule_layouts import schedule_key
 from holon_actors.durable.rows.schedule_times import schedule_of
 from holon_actors.jobs import FINISHED, STATUSES, JobInfo
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import ABSENT, Range, Row, Store, Write
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import Host
+    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["JobStore"]
 
@@ -37,34 +37,36 @@ _EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key i
 
 
 class JobStore:
-    """The jobs of a store. `host` is the engine that runs on this event loop, if there is one.
+    """The jobs of a store. `runner` is the engine that runs on this event loop, if there is one.
 
-    No method has a time limit of its own: see `StoreLink.time_limit`.
+    No method has a time limit of its own: see `StoreConnection.time_limit`.
     """
 
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
-        self.link = StoreLink(store, context)
-        self.outcomes = Outcomes(self.link, context)
-        self.host: Host | None = None
+        self.connection = StoreConnection(store, context)
+        self.outcomes = Outcomes(self.connection, context)
+        self.runner: JobRunner | None = None
         self._retention_s = retention_s
         self._unreadable = Unreadable()
-        self.outcomes.is_here = lambda job_id: self.host is not None and job_id in self.host.runs
+        self.outcomes.is_local = lambda job_id: (
+            self.runner is not None and job_id in self.runner.runs
+        )
 
     async def find(self, job_id: str) -> JobRows:
         """Return a job. Raises `JobNotFound`."""
-        (row,) = await self.link.get([keys.head(job_id)])
+        (row,) = await self.connection.get([keys.head(job_id)])
         if row is None:
             raise not_found(job_id)
         return JobRows.of(row)
 
     async def peers(self) -> Peers:
         """Return the running engines."""
-        snapshot = await self.link.read([keys.under(keys.LEASES)])
+        snapshot = await self.connection.read([keys.under(keys.LEASES)])
         return Peers.of(snapshot.rows[0], snapshot.now)
 
     def _poll_soon(self) -> None:
-        if self.host is not None:
-            self.host.poll_soon()
+        if self.runner is not None:
+            self.runner.poll_soon()
 
     # --- creating ---
 
@@ -72,27 +74,27 @@ class JobStore:
         """Store a job, unless the same one is stored. Returns the head of the stored one, or raises
         `KeyReused`.
         """
-        link, head = self.link, job.head
+        connection, head = self.connection, job.head
         name = schedule_of(head.id)
-        wanted = [keys.head(head.id)] + ([] if name is None else [key_of(name)])
+        wanted = [keys.head(head.id)] + ([] if name is None else [schedule_key(name)])
         row: Row | None = None
         schedule: list[Row | None] = []
-        if self.host is None or name is not None:
-            row, *schedule = await link.get(wanted)  # also tells the time
+        if self.runner is None or name is not None:
+            row, *schedule = await connection.get(wanted)  # also tells the time
         while row is None:
             attempt = job.attempt()
-            now = link.ordered(link.in_seconds(0))
-            wait_s = delay_s and max(link.due_in(delay_s) - now, delay_s)
+            now = connection.ordered(connection.in_seconds(0))
+            wait_s = delay_s and max(connection.due_in(delay_s) - now, delay_s)
             attempt.schedule(now, delay_s=wait_s, timeout_s=timeout_s)
             if schedule and schedule[0] is not None:
                 is_created = await self._create_for_schedule(attempt, schedule[0])
-            elif self.host is None:
-                is_created = await link.write(attempt.write(link.stamp()))
+            elif self.runner is None:
+                is_created = await connection.write(attempt.write(connection.new_row_version()))
             else:
-                is_created = await self.host.create(attempt)
+                is_created = await self.runner.create(attempt)
             if is_created:
                 return attempt.head
-            row, *schedule = await link.get(wanted)
+            row, *schedule = await connection.get(wanted)
         found = Head.of(row.value)
         if not job.is_same_as(found):
             error = KeyReused(head.id)
@@ -104,10 +106,10 @@ class JobStore:
         """Store a job whose id a schedule may be about to use. As the schedule's row guards all
         jobs with such ids, only one of the two writes is applied.
         """
-        write = job.write(self.link.stamp())
+        write = job.write(self.connection.new_row_version())
         puts = [(write.key, job.head.packed()), *write.puts]
         guarded = Write(schedule.key, schedule.stamp, write.stamp, schedule.value, puts)
-        is_created = await self.link.write(guarded)
+        is_created = await self.connection.write(guarded)
         self._poll_soon()
         return is_created
 
@@ -115,21 +117,21 @@ class JobStore:
         """Store an event, unless one with its key is stored. Returns False if the job has
         finished.
         """
-        link = self.link
-        snapshot = await link.read([keys.only(keys.head(job_id))])
+        connection = self.connection
+        snapshot = await connection.read([keys.only(keys.head(job_id))])
         if not snapshot.rows[0]:
             raise not_found(job_id)
         head = Head.of(snapshot.rows[0][0].value)
         if head.status in FINISHED:
             return False
-        stamp, sent_at = link.stamp(), link.ordered(snapshot.now)
-        unique = keys.number(stamp)
+        row_version, sent_at = connection.new_row_version(), connection.ordered(snapshot.now)
+        unique = keys.number(row_version)
         mark = keys.event_key(job_id, head.nonce, name, key) + (unique if key is None else b"")
         event_key = keys.events(job_id, head.nonce, name) + keys.time(sent_at) + unique
-        puts = [(event_key, Event(name, value, sent_at).packed()), _signal_for(head, stamp)]
+        puts = [(event_key, Event(name, value, sent_at).packed()), _marker_for(head, row_version)]
         if key is None:
             puts.append(expiry_of(mark, sent_at + min(max(self._retention_s, 60), _EVENT_MARK_S)))
-        await link.write(Write(mark, ABSENT, stamp, pack(), puts))
+        await connection.write(Write(mark, ABSENT, row_version, pack(), puts))
         self._poll_soon()
         return True
 
@@ -137,46 +139,48 @@ class JobStore:
 
     async def cancel(self, job_id: str) -> Head:
         """Store the request to cancel a job. One that has not started ends at once."""
-        link = self.link
+        connection = self.connection
         while True:
             job = await self.find(job_id)
-            head, stamp = job.head, link.stamp()
+            head, row_version = job.head, connection.new_row_version()
             if head.status in FINISHED or head.stopping:
                 return head
             if head.owner is not None:
                 request = keys.messages(job_id, head.nonce)
-                await link.write(Write(request, ABSENT, stamp, pack(), [_signal_for(head, stamp)]))
+                await connection.write(
+                    Write(request, ABSENT, row_version, pack(), [_marker_for(head, row_version)])
+                )
                 break
             records = None
             if head.status == "paused":
-                records = await records_to_stop(link, head, await self.peers())
-            decisions.wake(job, link.now(), self._retention_s, cancel=True, records=records)
-            if await link.write(job.write(stamp)):
+                records = await records_to_stop(connection, head, await self.peers())
+            decisions.wake(job, connection.now(), self._retention_s, cancel=True, records=records)
+            if await connection.write(job.write(row_version)):
                 break
         self._poll_soon()
         return head
 
     async def resume(self, job_id: str, *, force: bool) -> Head:
         """Queue a failed or paused job again. Raises `ConfigError` and `JobNotFound`."""
-        link = self.link
+        connection = self.connection
         while True:
             job = await self.find(job_id)
             if job.head.status in ("queued", "running", "waiting"):
                 return job.head
-            records = await read_records(link, job_id, results=False)
+            records = await read_records(connection, job_id, results=False)
             decisions.check_resume(job.head, records, force=force)
             cause = next((each for each in records if each.seq == job.head.step_seq), None)
             has_child = cause is not None and await self._resume_child(cause, force=force)
-            decisions.prepare_resume(job, records, link.now(), force=force)
+            decisions.prepare_resume(job, records, connection.now(), force=force)
             if cause is not None and cause.child is not None and not has_child:
                 cause.status = "cancelled"  # so that a new child replaces it
-            if await link.write(job.write(link.stamp())):
+            if await connection.write(job.write(connection.new_row_version())):
                 self._poll_soon()
                 return job.head
 
     async def _resume_child(self, record: Record, *, force: bool) -> bool:
         """Resume the child job whose failure a record has. Returns whether it will report again."""
-        (row,) = await self.link.get([keys.head(record.child)]) if record.child else [None]
+        (row,) = await self.connection.get([keys.head(record.child)]) if record.child else [None]
         child = row and Head.of(row.value)
         if child is None or child.status == "cancelled":
             return False
@@ -188,13 +192,13 @@ class JobStore:
 
     async def describe(self, job_id: str) -> DurableJobDetails:
         """Return a job with its steps. Raises `JobNotFound`."""
-        link = self.link
+        connection = self.connection
         head = (await self.find(job_id)).head
-        records = await read_records(link, job_id, results=False)
+        records = await read_records(connection, job_id, results=False)
         ranges = [keys.under(keys.invalid_events(job_id, head.nonce), _INVALID_EVENTS_SHOWN)]
         ranges += [keys.under(keys.LEASES)]
         ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
-        snapshot = await link.read(ranges)
+        snapshot = await connection.read(ranges)
         invalid, leases, *outcome = snapshot.rows
         info, reason = info_of(head), head.pause_reason
         if head.ready_at is not None or head.status == "queued":
@@ -210,20 +214,20 @@ class JobStore:
         )
 
     async def newest(
-        self, most: int, statuses: Sequence[str], flow: str | None, before: JobInfo | None
+        self, limit: int, statuses: Sequence[str], flow: str | None, before: JobInfo | None
     ) -> list[Head]:
         """Return the newest jobs. The time does not depend on how many are stored."""
         names = await self._flows(statuses) if flow is None else [keys.text(flow)]
         prefixes = [keys.listed(status) + name for name in names for status in statuses]
         last = before and keys.time(before.accepted_at) + keys.text(before.id)
-        ranges = [Range(p, p + last if last else keys.after(p), most, True) for p in prefixes]
-        snapshot = await self.link.read(ranges)
+        ranges = [Range(p, p + last if last else keys.after(p), limit, True) for p in prefixes]
+        snapshot = await self.connection.read(ranges)
         lists = [
             [(row.key[len(prefix) :], row.value) for row in rows]
             for prefix, rows in zip(prefixes, snapshot.rows, strict=True)
         ]
-        found = islice(merge(*lists, reverse=True), most)
-        rows = await self.link.get([keys.head(unpack(value)[0]) for _, value in found])
+        found = islice(merge(*lists, reverse=True), limit)
+        rows = await self.connection.get([keys.head(unpack(value)[0]) for _, value in found])
         heads = (job.head for job in map(self._unreadable.job_of, rows) if job is not None)
         return [head for head in heads if head.status in statuses]
 
@@ -238,7 +242,9 @@ class JobStore:
         found: dict[bytes, list[bytes]] = {}
         lists, start = [keys.listed(each) for each in statuses], b""
         while True:
-            snapshot = await self.link.read([Range(p + start, keys.after(p), 1) for p in lists])
+            snapshot = await self.connection.read(
+                [Range(p + start, keys.after(p), 1) for p in lists]
+            )
             firsts = {
                 prefix: keys.with_next_text(rows[0].key, prefix)[len(prefix) :]
                 for prefix, rows in zip(lists, snapshot.rows, strict=True)
@@ -251,5 +257,5 @@ class JobStore:
             start = keys.after(name)
 
 
-def _signal_for(head: Head, stamp: int) -> tuple[bytes, bytes]:
-    return INBOX_SIGNALS + keys.number(stamp), pack(head.id, head.nonce)
+def _marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:
+    return INBOX_MARKERS + keys.number(row_version), pack(head.id, head.nonce)

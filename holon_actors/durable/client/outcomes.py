@@ -11,7 +11,7 @@ from contextvars import Context
 from itertools import count
 
 from holon_actors.durable.connection import idling
-from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Outcome
 from holon_actors.durable.rows.peers import Peers
@@ -28,7 +28,7 @@ _UNCLAIMED_S = 5.0
 
 _log = logging.getLogger("holon_actors.durable")
 
-Ending = tuple[Head, Outcome | None]  # a paused job has no outcome
+FinalState = tuple[Head, Outcome | None]  # a paused job has no outcome
 
 
 def not_found(job_id: str) -> JobNotFound:
@@ -39,32 +39,32 @@ def not_found(job_id: str) -> JobNotFound:
 class Outcomes:
     """Polls the heads of all jobs that somebody waits for, with one read."""
 
-    def __init__(self, link: StoreLink, context: Context | None = None) -> None:
-        self._link = link
+    def __init__(self, connection: StoreConnection, context: Context | None = None) -> None:
+        self._connection = connection
         self._context = context
-        self._waiting: dict[str, list[asyncio.Future[Ending]]] = {}
+        self._waiting: dict[str, list[asyncio.Future[FinalState]]] = {}
         self._poller: asyncio.Task[None] | None = None
         self._checked: set[str] = set()  # the flows of jobs that were queued for long
-        self.is_here: Callable[[str], bool] = lambda job_id: False
+        self.is_local: Callable[[str], bool] = lambda job_id: False
 
-    async def wait(self, job_id: str, *, is_here: bool = False) -> Ending:
-        """Return when a job has finished or paused. `is_here` says that `tell` will probably come.
+    async def wait(self, job_id: str, *, is_local: bool = False) -> FinalState:
+        """Return when a job has finished or paused. `is_local` says that `notify` will probably come.
 
         Raises `JobNotFound` and `StoreUnavailable`.
         """
-        if not is_here:
-            async with self._link.time_limit(job_id):
-                (found,) = await self._look([job_id])
+        if not is_local:
+            async with self._connection.time_limit(job_id):
+                (found,) = await self._read([job_id])
             if isinstance(found, Exception):
                 raise found
-            if _has_ended(found[0]):
+            if _is_final(found[0]):
                 return found
-        future: asyncio.Future[Ending] = self._link.loop.create_future()
+        future: asyncio.Future[FinalState] = self._connection.loop.create_future()
         self._waiting.setdefault(job_id, []).append(future)
         if self._poller is None:
             context = None if self._context is None else self._context.copy()
-            first_s = POLL_S if is_here else _FIRST_POLL_S
-            self._poller = self._link.loop.create_task(self._poll(first_s), context=context)
+            first_s = POLL_S if is_local else _FIRST_POLL_S
+            self._poller = self._connection.loop.create_task(self._poll(first_s), context=context)
         try:
             return await future
         finally:
@@ -72,9 +72,9 @@ class Outcomes:
             if not self._waiting[job_id]:
                 del self._waiting[job_id]
 
-    def tell(self, head: Head, outcome: Outcome | None) -> None:
+    def notify(self, head: Head, outcome: Outcome | None) -> None:
         """Take the last write of a job that ran on this loop."""
-        for future in self._waiting.get(head.id, ()) if _has_ended(head) else ():
+        for future in self._waiting.get(head.id, ()) if _is_final(head) else ():
             if not future.done():
                 future.set_result((head, outcome))
 
@@ -85,62 +85,64 @@ class Outcomes:
             self._poller = None
 
     async def _poll(self, delay_s: float) -> None:
-        task, link, took_s = asyncio.current_task(), self._link, math.inf
+        task, connection, took_s = asyncio.current_task(), self._connection, math.inf
         try:
             for polls in count(1):
-                await idling.sleep(link.store, idling.Idle(delay_s), took_s)
+                await idling.sleep(connection.store, idling.Idle(delay_s), took_s)
                 if not self._waiting:
                     return
                 waiting = {
                     job_id: list(futures)
                     for job_id, futures in self._waiting.items()
-                    if polls % _POLLS_FOR_OWN == 0 or not self.is_here(job_id)
+                    if polls % _POLLS_FOR_OWN == 0 or not self.is_local(job_id)
                 }
                 delay_s = max(min(2 * delay_s, POLL_S), len(waiting) / _JOBS_PER_S)
-                began = link.local_time()
-                await self._answer(waiting)
+                started = connection.local_time()
+                await self._notify_all(waiting)
                 has_seen_all = len(waiting) == len(self._waiting)
-                took_s = link.local_time() - began if has_seen_all else math.inf
+                took_s = connection.local_time() - started if has_seen_all else math.inf
         finally:
             if self._poller is task:
                 self._poller = None
 
-    async def _answer(self, waiting: dict[str, list[asyncio.Future[Ending]]]) -> None:
+    async def _notify_all(self, waiting: dict[str, list[asyncio.Future[FinalState]]]) -> None:
         """Look at the jobs. An outage only delays callers: their jobs continue after it."""
-        endings: list[Ending | Exception]
+        states: list[FinalState | Exception]
         try:
-            endings = await self._look(list(waiting))
+            states = await self._read(list(waiting))
         except Exception as error:  # noqa: BLE001  # the callers get it
-            endings = [error] * len(waiting)
-        for futures, ending in zip(waiting.values(), endings, strict=True):
+            states = [error] * len(waiting)
+        for futures, state in zip(waiting.values(), states, strict=True):
             for future in (each for each in futures if not each.done()):
-                if isinstance(ending, Exception):
-                    future.set_exception(ending)
-                elif _has_ended(ending[0]):
-                    future.set_result(ending)
-        for ending in endings:
-            if not isinstance(ending, Exception):
-                await self._warn_if_unclaimed(ending[0])
+                if isinstance(state, Exception):
+                    future.set_exception(state)
+                elif _is_final(state[0]):
+                    future.set_result(state)
+        for state in states:
+            if not isinstance(state, Exception):
+                await self._warn_if_unclaimed(state[0])
 
     async def _warn_if_unclaimed(self, head: Head) -> None:
         """Say once per flow why a caller may wait for ever."""
-        is_late = head.ready_at is not None and self._link.now() - head.ready_at > _UNCLAIMED_S
+        is_late = (
+            head.ready_at is not None and self._connection.now() - head.ready_at > _UNCLAIMED_S
+        )
         if not is_late or head.flow in self._checked or head.parent is not None:
             return
         self._checked.add(head.flow)
         with suppress(ConfigError):
-            snapshot = await self._link.read([keys.under(keys.LEASES)])
+            snapshot = await self._connection.read([keys.under(keys.LEASES)])
             if why := Peers.of(snapshot.rows[0], snapshot.now).why_queued(head):
                 _log.warning("job %r is awaited, but stays queued: %s", head.id, why)
 
-    async def _look(self, job_ids: list[str]) -> list[Ending | Exception]:
+    async def _read(self, job_ids: list[str]) -> list[FinalState | Exception]:
         """Return the heads of jobs, each with its outcome from the same snapshot."""
         wanted = [key(job_id) for job_id in job_ids for key in (keys.head, keys.outcome)]
-        rows = await self._link.get(wanted)
-        return [_ending_of(*each) for each in zip(job_ids, rows[::2], rows[1::2], strict=True)]
+        rows = await self._connection.get(wanted)
+        return [_final_state_of(*each) for each in zip(job_ids, rows[::2], rows[1::2], strict=True)]
 
 
-def _ending_of(job_id: str, head: Row | None, outcome: Row | None) -> Ending | Exception:
+def _final_state_of(job_id: str, head: Row | None, outcome: Row | None) -> FinalState | Exception:
     if head is None:
         return not_found(job_id)
     try:
@@ -149,5 +151,5 @@ def _ending_of(job_id: str, head: Row | None, outcome: Row | None) -> Ending | E
         return error
 
 
-def _has_ended(head: Head) -> bool:
+def _is_final(head: Head) -> bool:
     return head.status in FINISHED or head.status == "paused"

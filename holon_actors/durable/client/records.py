@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.durable.rows.peers import Peers
@@ -13,18 +13,24 @@ _RESULTS_PAGE = 16  # each may have 16 MB
 
 
 async def read_records(
-    link: StoreLink, job_id: str, *, results: bool = True, patient: bool = False
+    connection: StoreConnection,
+    job_id: str,
+    *,
+    results: bool = True,
+    retry_config_errors: bool = False,
 ) -> list[Record]:
     """Return the records of a job. Without `results`, they lack the large ones."""
     found = {}
-    async for rows in link.scan(keys.under(keys.records(job_id)), patient=patient):
+    async for rows in connection.scan(
+        keys.under(keys.records(job_id)), retry_config_errors=retry_config_errors
+    ):
         for row in rows:
             record = Record.of(row.value)
             record.data = record.inline
             found[keys.number(record.seq)] = record
     if results and any(record.is_large for record in found.values()):
-        async for rows in link.scan(
-            keys.under(keys.results(job_id)), _RESULTS_PAGE, patient=patient
+        async for rows in connection.scan(
+            keys.under(keys.results(job_id)), _RESULTS_PAGE, retry_config_errors=retry_config_errors
         ):
             for row in rows:
                 if (owner := found.get(row.key[-8:])) is not None:
@@ -33,9 +39,11 @@ async def read_records(
 
 
 async def records_to_stop(
-    link: StoreLink, head: Head, peers: Peers, *, patient: bool = False
+    connection: StoreConnection, head: Head, peers: Peers, *, retry_config_errors: bool = False
 ) -> list[Record] | None:
     """Return the records of a cancelled job if no engine could run its `finally` blocks."""
     if head.status != "paused" or peers.has(head.flow):
         return None
-    return await read_records(link, head.id, results=False, patient=patient)
+    return await read_records(
+        connection, head.id, results=False, retry_config_errors=retry_config_errors
+    )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.peers import Peers
 from holon_actors.durable.rows.schedule_layouts import ScheduleRow, declared_by
@@ -30,9 +30,9 @@ class ScheduleInfo:
     active: bool  # a running engine declares it
 
 
-async def read_schedules(link: StoreLink) -> list[ScheduleInfo]:
+async def read_schedules(connection: StoreConnection) -> list[ScheduleInfo]:
     """Return the schedules of a store, by name."""
-    snapshot = await link.read([keys.under(keys.SCHEDULES), keys.under(keys.LEASES)])
+    snapshot = await connection.read([keys.under(keys.SCHEDULES), keys.under(keys.LEASES)])
     leases = Peers.of(snapshot.rows[1], snapshot.now).leases
     found = []
     for row in (ScheduleRow.of(each.value) for each in snapshot.rows[0]):

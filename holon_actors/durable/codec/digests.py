@@ -286,113 +286,117 @@ def _dataclass_default(field: dataclasses.Field[Any]) -> _Default | None:
 # --- contents ---
 
 
-def _content(value: Any, left: int) -> Any:
+def _content(value: Any, depth_left: int) -> Any:
     cls: type = type(value)
     if cls in _EXACT:
         return value
-    if left <= 0:
+    if depth_left <= 0:
         raise CodecError(f"it contains itself, or has more than {_DEPTH_MAX} levels")
-    return _reducer_for(cls)(value, left - 1)
+    return _reducer_for(cls)(value, depth_left - 1)
 
 
-def _float(value: Any, left: int) -> float:
+def _float(value: Any, depth_left: int) -> float:
     return math.nan if math.isnan(value) else float(value)  # processors differ in the sign of NaN
 
 
-def _bytes(value: Any, left: int) -> Any:
+def _bytes(value: Any, depth_left: int) -> Any:
     view = memoryview(value)
     if view.nbytes <= _INLINE_BYTES_MAX:
         return view.tobytes()
     return _tagged("bytes", _hash(view if view.c_contiguous else view.tobytes()))
 
 
-def _sequence(value: Any, left: int) -> list[Any]:
+def _sequence(value: Any, depth_left: int) -> list[Any]:
     items = value if type(value) is list else list(value)
     kinds = set(map(type, items))
     if kinds <= _EXACT or (kinds == {float} and not math.isnan(sum(items))):
         return items.copy()
-    return [item if type(item) in _EXACT else _content(item, left) for item in items]
+    return [item if type(item) in _EXACT else _content(item, depth_left) for item in items]
 
 
-def _set(value: Any, left: int) -> list[Any]:
-    items = _sequence(value, left)
+def _set(value: Any, depth_left: int) -> list[Any]:
+    items = _sequence(value, depth_left)
     is_sortable = set(map(type, items)) in ({str}, {int})
     return _tagged("set", sorted(items) if is_sortable else sorted(items, key=_packed))
 
 
-def _mapping(value: Any, left: int) -> Any:
-    keys, items = _sequence(value.keys(), left), _sequence(value.values(), left)
+def _mapping(value: Any, depth_left: int) -> Any:
+    keys, items = _sequence(value.keys(), depth_left), _sequence(value.values(), depth_left)
     pairs = list(zip(keys, items, strict=True))
     if _TEXT.issuperset(map(type, keys)) and len(set(keys)) == len(keys):
         return dict(sorted(pairs))
     return _tagged("map", sorted(map(_packed, pairs)))
 
 
-def _record(value: Any, left: int) -> Any:
+def _record(value: Any, depth_left: int) -> Any:
     cls: type = type(value)
     contents = {}
     for name, default in _fields_of(cls):
         item = getattr(value, name)
         if default is None or default.opaque is not item:
-            content = _content(item, left)
+            content = _content(item, depth_left)
             if default is None or not default.matches(item, content):
                 contents[name] = content
     return contents
 
 
-def _model(value: Any, left: int) -> Any:
+def _model(value: Any, depth_left: int) -> Any:
     if value.__pydantic_root_model__:
-        return _content(value.root, left)
-    contents = _record(value, left)
+        return _content(value.root, depth_left)
+    contents = _record(value, depth_left)
     extra = value.model_extra
-    return dict(sorted((contents | _mapping(extra, left)).items())) if extra else contents
+    return dict(sorted((contents | _mapping(extra, depth_left)).items())) if extra else contents
 
 
-def _member(value: Enum, left: int) -> Any:
+def _member(value: Enum, depth_left: int) -> Any:
     """A member counts by its text, or else by its name: the numbers of `auto()` may change."""
     if isinstance(value, Flag) or type(value.value) is str:
         return value.value
     return _tagged("member", value.name)
 
 
-def _named(value: Any, left: int) -> Any:
+def _named(value: Any, depth_left: int) -> Any:
     if isinstance(value, Flow):
         return _tagged("name", value.meta.name)
     return _tagged("name", getattr(value, "__name__", None) or type(value).__name__)
 
 
-def _arguments(value: CallArguments, left: int) -> Any:
-    return _call(_sequence(value.args, left), _mapping(value.kwargs, left))
+def _arguments(value: CallArguments, depth_left: int) -> Any:
+    return _call(_sequence(value.args, depth_left), _mapping(value.kwargs, depth_left))
 
 
-def _array(value: Any, left: int) -> Any:
+def _array(value: Any, depth_left: int) -> Any:
     numpy, dtype, shape = sys.modules["numpy"], value.dtype, list(value.shape)
     if dtype.names:
-        return _tagged("array", shape, _mapping({name: value[name] for name in dtype.names}, left))
+        return _tagged(
+            "array", shape, _mapping({name: value[name] for name in dtype.names}, depth_left)
+        )
     if dtype.kind not in "biufcmM" or hasattr(value, "mask") or dtype.char in "gG":
-        return _tagged("array", shape, _content(value.tolist(), left))
+        return _tagged("array", shape, _content(value.tolist(), depth_left))
     if dtype.kind == "f" and (missing := numpy.isnan(value)).any():
         value = numpy.where(missing, dtype.type("nan"), value)
     flat = numpy.ascontiguousarray(value, dtype.newbyteorder("<")).reshape(-1)
     return _tagged("array", shape, flat.dtype.str, _hash(flat.view("u1")))
 
 
-def _scalar(value: Any, left: int) -> Any:
+def _scalar(value: Any, depth_left: int) -> Any:
     if value.dtype.kind in "mM":
-        return _array(sys.modules["numpy"].asarray(value), left)
-    return _float(value, left) if value.dtype.kind == "f" else _content(value.item(), left)
+        return _array(sys.modules["numpy"].asarray(value), depth_left)
+    return (
+        _float(value, depth_left) if value.dtype.kind == "f" else _content(value.item(), depth_left)
+    )
 
 
-def _column(value: Any, left: int) -> Any:
+def _column(value: Any, depth_left: int) -> Any:
     """Return the content of a column, which does not depend on its chunks or its memory layout."""
     dtype = getattr(value, "dtype", None)
     if type(dtype).__module__.startswith("numpy") and getattr(dtype, "kind", "O") != "O":
-        return _array(value.to_numpy(), left)
+        return _array(value.to_numpy(), depth_left)
     method = next(name for name in ("to_pylist", "to_list", "tolist") if hasattr(value, name))
-    return _hash(_packed(_sequence(getattr(value, method)(), left)))
+    return _hash(_packed(_sequence(getattr(value, method)(), depth_left)))
 
 
-def _table(value: Any, left: int) -> Any:
+def _table(value: Any, depth_left: int) -> Any:
     if hasattr(type(value), "iloc"):
         named = value.items() if value.ndim == 2 else [(value.name, value)]
         columns = [(list(value.index.names), value.index), *named]
@@ -402,22 +406,24 @@ def _table(value: Any, left: int) -> Any:
         columns = [(column.name, column) for column in value.get_columns()]
     else:
         columns = [(getattr(value, "name", None), value)]
-    return _tagged("table", [[_content(n, left), _column(each, left)] for n, each in columns])
+    return _tagged(
+        "table", [[_content(n, depth_left), _column(each, depth_left)] for n, each in columns]
+    )
 
 
 def _as(name: str, read: Callable[[Any], Any]) -> Reducer:
-    return lambda value, left: _tagged(name, _content(read(value), left))
+    return lambda value, depth_left: _tagged(name, _content(read(value), depth_left))
 
 
 _REDUCERS: tuple[tuple[Any, Reducer], ...] = (
-    (str, lambda value, left: str.__str__(value)),
-    (int, lambda value, left: int(value)),
+    (str, lambda value, depth_left: str.__str__(value)),
+    (int, lambda value, depth_left: int(value)),
     (float, _float),
     (bytes | bytearray | memoryview, _bytes),
     (list | tuple | deque | ValuesView, _sequence),
     (Mapping, _mapping),
     (AbstractSet, _set),
-    (SimpleNamespace, lambda value, left: _mapping(vars(value), left)),
+    (SimpleNamespace, lambda value, depth_left: _mapping(vars(value), depth_left)),
     (dt.date | dt.time, _as("time", lambda value: value.isoformat())),
     (dt.timedelta, _as("timedelta", lambda value: [value.days, value.seconds, value.microseconds])),
     (UUID, _as("uuid", str)),
@@ -426,7 +432,7 @@ _REDUCERS: tuple[tuple[Any, Reducer], ...] = (
     (re.Pattern, _as("pattern", lambda value: [value.pattern, value.flags])),
     (partial, _as("partial", lambda value: [value.func, value.args, value.keywords])),
     (CallArguments, _arguments),
-    (ExternalInput, lambda value, left: _content(value.value, left)),
+    (ExternalInput, lambda value, depth_left: _content(value.value, depth_left)),
 )
 
 
@@ -459,16 +465,16 @@ def _library_reducer(cls: type) -> Reducer | None:
         if hasattr(cls, "tolist"):
             return _column
         if hasattr(cls, "as_py"):
-            return lambda value, left: _content(value.as_py(), left)
+            return lambda value, depth_left: _content(value.as_py(), depth_left)
     if package == "pydantic" and hasattr(cls, "get_secret_value"):
         return _as("secret", lambda value: value.get_secret_value())
     shape = adapter_for(cls)
     return None if shape is None else _as(shape.name, shape.read)
 
 
-def _other(value: Any, left: int) -> Any:
+def _other(value: Any, depth_left: int) -> Any:
     if isroutine(value):
-        return _named(value, left)
+        return _named(value, depth_left)
     name = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
     remedy = "pass data instead, and give a step its clients with needs()"
     if isinstance(value, Iterator):

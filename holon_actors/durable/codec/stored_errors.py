@@ -39,7 +39,9 @@ FORMAT = 1
 
 Record = dict[str, Any]
 
-_ROOM = 1024 * 1024  # bytes for the details of an exception and of all that it contains
+_DETAILS_BYTES_MAX = (
+    1024 * 1024
+)  # bytes for the details of an exception and of all that it contains
 _PART_BYTES_MAX = 256 * 1024
 _TEXT_CHARS_MAX = 100_000
 _TEXT_CHARS_MIN = 200  # of a message, when there is no room left
@@ -131,7 +133,7 @@ class _Writer:
     """Makes the records of one exception and of those within it, within the limits on size."""
 
     def __init__(self) -> None:
-        self._room = _ROOM
+        self._bytes_left = _DETAILS_BYTES_MAX
         self._count = 0
         self._open: list[BaseException] = []  # from the outermost to the current one
         self._extensions = Extensions(extension(BaseException, "error", self._inner, _restored))
@@ -155,20 +157,20 @@ class _Writer:
         self._open.pop()
         return {key: item for key, item in record.items() if item or key == "text"}
 
-    def _text(self, text: str, most: int = _TEXT_CHARS_MAX) -> str:
-        most = max(min(most, self._room), _TEXT_CHARS_MIN)
-        if len(text) > most:
-            text = f"{text[: most // 2 - 4]} [...] {text[-(most // 2 - 4) :]}"
+    def _text(self, text: str, max_chars: int = _TEXT_CHARS_MAX) -> str:
+        max_chars = max(min(max_chars, self._bytes_left), _TEXT_CHARS_MIN)
+        if len(text) > max_chars:
+            text = f"{text[: max_chars // 2 - 4]} [...] {text[-(max_chars // 2 - 4) :]}"
         data = text.encode("utf-8", "backslashreplace")
-        self._room -= len(data)
+        self._bytes_left -= len(data)
         return data.decode()
 
     def _encoded(self, value: Any) -> bytes | None:
         try:
-            data = encode(value, self._extensions, min(self._room, _PART_BYTES_MAX))
+            data = encode(value, self._extensions, min(self._bytes_left, _PART_BYTES_MAX))
         except CodecError:
             return None
-        self._room -= len(data or b"")
+        self._bytes_left -= len(data or b"")
         return data
 
     def _part(self, value: Any) -> bytes | list[str]:
@@ -181,9 +183,9 @@ class _Writer:
             type(value).__name__,
         ]
 
-    def _while_room(self, items: Any) -> Iterator[Any]:
+    def _within_limits(self, items: Any) -> Iterator[Any]:
         for count, item in enumerate(items):
-            if count >= _ITEMS_MAX or self._room <= 0:
+            if count >= _ITEMS_MAX or self._bytes_left <= 0:
                 return
             yield item
 
@@ -203,7 +205,7 @@ class _Writer:
         args, stored = _BASE.args.__get__(error), before.get("args", ())
         parts = [
             stored[at] if isinstance(arg, _Described) and at < len(stored) else self._part(arg)
-            for at, arg in enumerate(self._while_room(args))
+            for at, arg in enumerate(self._within_limits(args))
         ]
         return {"args": parts}
 
@@ -216,7 +218,7 @@ class _Writer:
                 if value is not None or slot.__objclass__.__module__ != "builtins":
                     values[name] = value
         found = dict(before.get("unread", {}))
-        for name, value in self._while_room(values.items()):
+        for name, value in self._within_limits(values.items()):
             if name not in _NOT_ATTRIBUTES and (data := self._attribute(value)) is not None:
                 found[self._text(name)] = data
         return {"attributes": found}
@@ -231,11 +233,11 @@ class _Writer:
         notes = [str(note) for note in getattr(error, "__notes__", ())]
         own = [note for note in notes if not note.startswith(_TRACE_NOTE)]
         frames = ""
-        if self._room > 0:
+        if self._bytes_left > 0:
             frames = _frames_of(error) + before.get("frames", "")
         return {
             "frames": self._text(frames, _FRAMES_CHARS_MAX),
-            "notes": [self._text(note) for note in self._while_room(own)],
+            "notes": [self._text(note) for note in self._within_limits(own)],
         }
 
     def _problems(self, error: Any, before: Record) -> Record:
@@ -253,7 +255,7 @@ class _Writer:
                 self._part(each["input"]) if shows_input else None,
                 {key: self._part(item) for key, item in each.get("ctx", {}).items()},
             ]
-            for each in self._while_room(error.errors())
+            for each in self._within_limits(error.errors())
         ]
         return {"title": self._text(error.title), "problems": problems}
 

@@ -29,7 +29,7 @@ class Idle(NamedTuple):
     """
 
     delay_s: float
-    most_s: float = math.inf
+    max_idle_s: float = math.inf
     timers: Sequence[bytes] = ()  # prefixes of keys that go on with a time
     watches_leases: bool = False  # the end of a lease is such a time
     renewal: Renewal | None = None

@@ -15,12 +15,12 @@ from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Child, OneForOne, Supervisor
 from holon_actors.durable.connection.idling import Cancellable, Idle, park
-from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 
-__all__ = ["DurableSupervisor", "Duty"]
+__all__ = ["DurableSupervisor", "PeriodicTask"]
 
 
-class Duty:
+class PeriodicTask:
     """Work that is repeated. `work` returns the seconds until its next call, or an `Idle`."""
 
     def __init__(self, name: str, work: Callable[[], Awaitable[float | Idle]]) -> None:
@@ -29,7 +29,7 @@ class Duty:
         self.actor: ActorRef[Any] | None = None
         self.is_due = False
 
-    def hurry(self) -> None:
+    def trigger(self) -> None:
         """Have the work done once more, as soon as possible."""
         if not self.is_due and self.actor is not None:
             self.is_due = True
@@ -44,16 +44,16 @@ class _Due:
 _DUE = _Due()
 
 
-class DutyActor(Actor):
+class PeriodicTaskActor(Actor):
     """Does one duty."""
 
-    def __init__(self, duty: Duty, link: StoreLink) -> None:
-        self._duty, self._link = duty, link
+    def __init__(self, periodic_task: PeriodicTask, connection: StoreConnection) -> None:
+        self._periodic_task, self._connection = periodic_task, connection
         self._timer: Cancellable | None = None
 
     def started(self) -> None:
         """Begin after a moment, which also paces restarts."""
-        self._duty.actor, self._duty.is_due = self.ref, False
+        self._periodic_task.actor, self._periodic_task.is_due = self.ref, False
         self._timer = self.schedule(POLL_S, _DUE)
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
@@ -63,20 +63,22 @@ class DutyActor(Actor):
             return
         if self._timer is not None:
             self._timer.cancel()
-        duty, link = self._duty, self._link
-        duty.is_due, began = False, link.local_time()
-        delay = await duty.work()
-        if duty.is_due:
+        periodic_task, connection = self._periodic_task, self._connection
+        periodic_task.is_due, started = False, connection.local_time()
+        delay = await periodic_task.work()
+        if periodic_task.is_due:
             return
         if isinstance(delay, Idle):
-            parked = park(link.store, delay, link.local_time() - began, duty.hurry)
+            parked = park(
+                connection.store, delay, connection.local_time() - started, periodic_task.trigger
+            )
             self._timer = parked or self.schedule(delay.delay_s, _DUE)
         else:
             self._timer = self.schedule(delay, _DUE)
 
     def stopped(self) -> None:
         """Take no further requests."""
-        self._duty.actor = None
+        self._periodic_task.actor = None
         if self._timer is not None:
             self._timer.cancel()
 
@@ -85,9 +87,17 @@ class DurableSupervisor(Supervisor):
     """Keeps the duties of an engine going. `on_stop` is called when it has stopped."""
 
     def __init__(
-        self, duties: Sequence[Duty], link: StoreLink, on_stop: Callable[[], None]
+        self,
+        periodic_tasks: Sequence[PeriodicTask],
+        connection: StoreConnection,
+        on_stop: Callable[[], None],
     ) -> None:
-        children = [Child(DutyActor, duty, link, name=duty.name, shutdown=0.0) for duty in duties]
+        children = [
+            Child(
+                PeriodicTaskActor, periodic_task, connection, name=periodic_task.name, shutdown=0.0
+            )
+            for periodic_task in periodic_tasks
+        ]
         super().__init__(children, OneForOne(max_restarts=1_000, window=1.0))
         self._on_stop = on_stop
 

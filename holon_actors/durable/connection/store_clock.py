@@ -15,26 +15,29 @@ class StoreClock:
     """
 
     def __init__(self) -> None:
-        self._least = self._most = 0.0  # the store's time minus the local time
+        self._lower = self._upper = 0.0  # the store's time minus the local time
         self._at: float | None = None
 
-    def observe(self, began: float, ended: float, now: float) -> None:
-        """Take in the time `now` of a read that took from `began` to `ended`, by local time."""
-        least, most = now - ended, now - began + (ended - began) * _SLEW
+    def observe(self, started: float, finished: float, now: float) -> None:
+        """Take in the time `now` of a read that took from `started` to `finished`, by local time."""
+        lower, upper = now - finished, now - started + (finished - started) * _SLEW
         if self._at is not None:
-            drift = abs(ended - self._at) * _DRIFT
-            tighter = max(least, self._least - drift), min(most, self._most + self.margin(ended))
+            drift = abs(finished - self._at) * _DRIFT
+            tighter = (
+                max(lower, self._lower - drift),
+                min(upper, self._upper + self.margin(finished)),
+            )
             if tighter[0] <= tighter[1]:  # else one of the clocks was set
-                least, most = tighter
-        self._least, self._most, self._at = least, most, ended
+                lower, upper = tighter
+        self._lower, self._upper, self._at = lower, upper, finished
 
     def earliest(self, local: float) -> float:
         """Return a time that the store's clock has reached."""
-        return local + self._least
+        return local + self._lower
 
     def latest(self, local: float) -> float:
         """Return a time that the store's clock has not passed, if both clocks have one speed."""
-        return local + self._most
+        return local + self._upper
 
     def margin(self, local: float) -> float:
         """Return by how much the store's clock may be past `latest`, if they have not."""

@@ -19,7 +19,7 @@ from holon_actors.storage.store import Range, Row, Snapshot, Store, StoreFailure
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loop_clock import precise_clock
 
-__all__ = ["POLL_S", "StoreLink"]
+__all__ = ["POLL_S", "StoreConnection"]
 
 POLL_S = 0.2  # between two looks at what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method gives up
@@ -35,15 +35,15 @@ _log = logging.getLogger("holon_actors.durable")
 class _Queued:
     write: Write
     applied: asyncio.Future[bool]
-    is_patient: bool
+    retries_config_errors: bool
     is_repeated: bool = False  # an earlier attempt may have been applied
 
 
-class StoreLink:
+class StoreConnection:
     """Reads and writes of one event loop. They are retried until they succeed or are cancelled.
 
     An error that retries cannot help, such as a wrong password, is raised as `ConfigError`. With
-    `patient=True` it is retried too, which is for background work that has no caller.
+    `retry_config_errors=True` it is retried too, which is for background work that has no caller.
     """
 
     def __init__(self, store: Store, context: Context | None = None) -> None:
@@ -89,47 +89,57 @@ class StoreLink:
         self._last_ordered = max(now, self._last_ordered + 2e-6)
         return self._last_ordered
 
-    def stamp(self) -> int:
+    def new_row_version(self) -> int:
         """Return a new stamp."""
         return self.rng.getrandbits(63) or 1
 
     # --- reading ---
 
     async def read(
-        self, ranges: Sequence[Range], counted: Sequence[Range] = (), *, patient: bool = False
+        self,
+        ranges: Sequence[Range],
+        counted: Sequence[Range] = (),
+        *,
+        retry_config_errors: bool = False,
     ) -> Snapshot:
         """See `Store.read`."""
         failed = 0
         while True:
-            began = self.local_time()
+            started = self.local_time()
             try:
                 snapshot = await self.store.read(ranges, counted)
             except (StoreFailure, ConfigError) as error:
-                if isinstance(error, ConfigError) and not patient:
+                if isinstance(error, ConfigError) and not retry_config_errors:
                     raise
                 failed += 1
                 await self._back_off("read", error, failed)
             else:
-                self._clock.observe(began, self.local_time(), snapshot.now)
+                self._clock.observe(started, self.local_time(), snapshot.now)
                 self._note_success("read")
                 return snapshot
 
-    async def get(self, wanted: Sequence[bytes], *, patient: bool = False) -> list[Row | None]:
+    async def get(
+        self, wanted: Sequence[bytes], *, retry_config_errors: bool = False
+    ) -> list[Row | None]:
         """Return the rows with these keys."""
         found: list[Row | None] = []
         for at in range(0, len(wanted), _PAGE):
             ranges = [keys.only(key) for key in wanted[at : at + _PAGE]]
-            snapshot = await self.read(ranges, patient=patient)
+            snapshot = await self.read(ranges, retry_config_errors=retry_config_errors)
             found += [rows[0] if rows else None for rows in snapshot.rows]
         return found
 
     async def scan(
-        self, wanted: Range, page: int = _PAGE, *, patient: bool = False
+        self, wanted: Range, page: int = _PAGE, *, retry_config_errors: bool = False
     ) -> AsyncIterator[Sequence[Row]]:
         """Yield the rows of a range in pages. Each page is a snapshot of its own."""
         start = wanted.start
         while True:
-            (rows,) = (await self.read([Range(start, wanted.end, page)], patient=patient)).rows
+            (rows,) = (
+                await self.read(
+                    [Range(start, wanted.end, page)], retry_config_errors=retry_config_errors
+                )
+            ).rows
             if rows:
                 yield rows
             if len(rows) < page:
@@ -138,12 +148,12 @@ class StoreLink:
 
     # --- writing ---
 
-    def write(self, write: Write, *, patient: bool = False) -> asyncio.Future[bool]:
+    def write(self, write: Write, *, retry_config_errors: bool = False) -> asyncio.Future[bool]:
         """Commit a write together with the others that wait. The result is False if the guarded row
         has another stamp than expected, also if somebody has changed it since this write was
         applied without a response.
         """
-        queued = _Queued(write, self.loop.create_future(), patient)
+        queued = _Queued(write, self.loop.create_future(), retry_config_errors)
         self._queue.append(queued)
         if self._committer is None:
             task = self.loop.create_task(self._commit(), context=self._context.copy())
@@ -151,11 +161,11 @@ class StoreLink:
         return queued.applied
 
     async def _commit(self) -> None:
-        task, failed, most = asyncio.current_task(), 0, self._first_batch_size()
+        task, failed, max_writes = asyncio.current_task(), 0, self._first_batch_size()
         try:
-            while batch := self._next_batch(most):
-                self._batch, most = batch, _BATCH_WRITES
-                began = self.local_time()
+            while batch := self._next_batch(max_writes):
+                self._batch, max_writes = batch, _BATCH_WRITES
+                started = self.local_time()
                 try:
                     await self._commit_batch(batch)
                 except (StoreFailure, ConfigError) as error:
@@ -164,22 +174,22 @@ class StoreLink:
                     if self._queue:
                         await self._back_off("commit", error, failed)
                 except Exception as error:  # noqa: BLE001  # later writes must not wait for ever
-                    self._give_up(batch, error)
+                    self._fail_batch(batch, error)
                 else:
                     failed = 0
                     self._note_success("commit")
-                    self._last_commit = began, self.local_time()
-                    self.on_commit(self._last_commit[1] - began)
+                    self._last_commit = started, self.local_time()
+                    self.on_commit(self._last_commit[1] - started)
         finally:
             if self._committer is task:
                 for queued in (*self._batch, *self._queue):  # if the task was cancelled
                     queued.applied.cancel()
                 self._committer, self._batch = None, []
 
-    def _give_up(self, batch: list[_Queued], error: Exception) -> None:
+    def _fail_batch(self, batch: list[_Queued], error: Exception) -> None:
         _log.error("store %s: internal error in a commit", self.store.name, exc_info=error)
         for queued in batch:
-            if queued.is_patient:
+            if queued.retries_config_errors:
                 queued.applied.cancel()
             elif not queued.applied.done():
                 queued.applied.set_exception(error)
@@ -191,11 +201,11 @@ class StoreLink:
         two groups, one runs during the commit of the other. That costs a further commit, which
         pays if they take longer to run than to commit.
         """
-        (began, ended), waiting = self._last_commit, len(self._queue)
-        is_halved = waiting >= _HALVED_MIN and 0 < ended - began < self.local_time() - ended
+        (started, finished), waiting = self._last_commit, len(self._queue)
+        is_halved = waiting >= _HALVED_MIN and 0 < finished - started < self.local_time() - finished
         return min((waiting + 1) // 2, _BATCH_WRITES) if is_halved else _BATCH_WRITES
 
-    def _next_batch(self, most: int) -> list[_Queued]:
+    def _next_batch(self, max_writes: int) -> list[_Queued]:
         """Take the first writes from the queue. A write that shares a key with an earlier one stays
         for a later batch.
         """
@@ -204,7 +214,7 @@ class StoreLink:
         seen: set[bytes] = set()
         size = 0
         for at, queued in enumerate(self._queue):
-            if len(batch) + len(later) >= most or size >= _BATCH_BYTES:
+            if len(batch) + len(later) >= max_writes or size >= _BATCH_BYTES:
                 later += self._queue[at:]
                 break
             if queued.applied.done():
@@ -241,7 +251,7 @@ class StoreLink:
         self.failed_commits += 1
         for queued in batch:
             queued.is_repeated = True
-            is_final = isinstance(error, ConfigError) and not queued.is_patient
+            is_final = isinstance(error, ConfigError) and not queued.retries_config_errors
             if is_final and not queued.applied.done():
                 queued.applied.set_exception(error)
         self._queue[:0] = [queued for queued in batch if not queued.applied.done()]
@@ -250,13 +260,13 @@ class StoreLink:
         """Go on with a write as background work, because its caller has stopped waiting."""
         for queued in (*self._batch, *self._queue):
             if queued.applied is applied:
-                queued.is_patient = True
+                queued.retries_config_errors = True
 
     def close(self) -> None:
         """Give up the writes that are not committed yet, except those that a caller waits for."""
         unfinished = (*self._batch, *self._queue)
         for queued in unfinished:
-            if queued.is_patient:
+            if queued.retries_config_errors:
                 queued.applied.cancel()
         if self._committer is not None and all(each.applied.done() for each in unfinished):
             self._committer.cancel()

@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors import Actor, ActorRef, MailboxFull
 from holon_actors.actors.kernel.message import DeadLetterSuppression
 from holon_actors.durable.entities.commits import Commits
-from holon_actors.durable.entities.inbox import Inbox, LookAtInbox
+from holon_actors.durable.entities.inbox import CheckInbox, Inbox
 from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.turns import Handled, Outcome, Turns
-from holon_actors.durable.entities.write_buffer import Ledger
+from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import UsedId, id_rows
 from holon_actors.serving.errors import KeyReused
@@ -75,16 +75,18 @@ class Passivate(DeadLetterSuppression):
 class Activation:
     """One period in which a host owns an entity."""
 
-    def __init__(self, host: EntityHost, kind: EntityType, ledger: Ledger, loaded: Loaded) -> None:
-        self.host, self.kind, self.ledger = host, kind, ledger
-        self.name, self.number = ledger.name, ledger.head.activation
-        self.commits = Commits(host, ledger, self.drop)
+    def __init__(
+        self, host: EntityHost, kind: EntityType, buffer: WriteBuffer, loaded: Loaded
+    ) -> None:
+        self.host, self.kind, self.buffer = host, kind, buffer
+        self.name, self.number = buffer.name, buffer.head.activation
+        self.commits = Commits(host, buffer, self.drop)
         self.turns = Turns(host, kind, self.name, loaded, self.commits.durable)
         self.inbox = Inbox(self)
         self.actor: ActorRef[Any] | None = None
-        self.used_at = host.link.local_time()
+        self.used_at = host.connection.local_time()
         self.is_closing = False
-        self.closed: asyncio.Future[None] = host.link.loop.create_future()
+        self.closed: asyncio.Future[None] = host.connection.loop.create_future()
         self._asks: dict[bytes, Turn] = {}  # without a reply yet, by token
         self._ask_count = 0
         self._follow_inbox = 0  # the asks up to this number came before the last look at the inbox
@@ -118,7 +120,7 @@ class Activation:
 
     def ask(self, ask: AskEntity) -> asyncio.Future[Reply]:
         """Take an attempt of an ask."""
-        future: asyncio.Future[Reply] = self.host.link.loop.create_future()
+        future: asyncio.Future[Reply] = self.host.connection.loop.create_future()
         if (known := self._asks.get(ask.token)) is not None:
             known.waiting.append(future)
         elif self.is_closing or ask.attempt < self._retried.get(ask.token, 0):
@@ -181,8 +183,8 @@ class Activation:
 
     def _handle(self, turn: Turn) -> Awaitable[None] | None:
         ask = turn.ask
-        if self.commits.is_fenced or self._is_given_up(turn):
-            self._answer(turn, MOVED, is_owner=False)
+        if self.commits.is_fenced or self._is_abandoned(turn):
+            self._send_reply(turn, MOVED, is_owner=False)
             return None
         if (used := self._earlier_use(turn)) is not None:
             self._reply(turn, _first_reply(ask, used))
@@ -195,7 +197,7 @@ class Activation:
             return None
         return self._conclude_later(turn, outcome)
 
-    def _is_given_up(self, turn: Turn) -> bool:
+    def _is_abandoned(self, turn: Turn) -> bool:
         """Return whether the caller has stopped waiting."""
         if turn.waiting[-1].done() and all(each.done() for each in turn.waiting):
             return True
@@ -204,7 +206,7 @@ class Activation:
         # An attempt may be delayed until the row of an earlier one has expired.
         if turn.lookup is not None and turn.lookup.result().now >= keys.time_of(turn.ask.token[1:]):
             return True
-        return turn.deadline <= self.host.link.local_time()
+        return turn.deadline <= self.host.connection.local_time()
 
     def _earlier_use(self, turn: Turn) -> UsedId | None:
         while self._committed_ids and self._committed_ids[0][0] < turn.number:
@@ -225,15 +227,15 @@ class Activation:
             return
         used, is_changed = UsedId(ask.digest, outcome.reply, ask.job), self.apply(outcome)
         if ask.id is not None and turn.id_key is not None:
-            for row in id_rows(turn.id_key, used, host.link.in_seconds(host.retention_s)):
-                self.ledger.put(*row)
+            for row in id_rows(turn.id_key, used, host.connection.in_seconds(host.retention_s)):
+                self.buffer.put(*row)
             self._ids[turn.id_key] = used
             self.commits.after_commit(partial(self._id_committed, turn.id_key))
         elif is_changed:
-            self.ledger.put(ask.token, used.packed())
+            self.buffer.put(ask.token, used.packed())
         reply = Reply("ok", outcome.reply)
         if outcome.effects.jobs:
-            self.commits.after_commit(partial(self._start_jobs, turn, reply, self.ledger.submitted))
+            self.commits.after_commit(partial(self._start_jobs, turn, reply, self.buffer.submitted))
         else:
             self._reply(turn, reply)
 
@@ -244,32 +246,32 @@ class Activation:
             try:
                 await self.host.poller.start_jobs(outbox)
             finally:
-                self._answer(turn, reply, is_owner=True)
+                self._send_reply(turn, reply, is_owner=True)
 
         if is_owner:
             self.host.jobs.spawn(start())
         else:
-            self._answer(turn, MOVED, is_owner=False)
+            self._send_reply(turn, MOVED, is_owner=False)
 
     def _id_committed(self, key: bytes, is_owner: bool) -> None:
         self._committed_ids.append((self._ask_count, key))
 
     def apply(self, handled: Handled) -> bool:
         """Put what a turn has done into the ledger. Returns whether it has changed anything."""
-        effects, ledger, link = handled.effects, self.ledger, self.host.link
+        effects, buffer, connection = handled.effects, self.buffer, self.host.connection
         self.host.counts[self.name.type, "ok"] += 1
         if handled.state is None and not effects:
             return False
-        if handled.state is not None or ledger.head.version != self.kind.version:
-            ledger.set_state(self.turns.state, self.kind.version)
+        if handled.state is not None or buffer.head.version != self.kind.version:
+            buffer.set_state(self.turns.state, self.kind.version)
         if effects:
-            ledger.apply(effects, link.now(), link.due_in(0))
+            buffer.apply(effects, connection.now(), connection.due_in(0))
         return True
 
     def _reply(self, turn: Turn, reply: Reply) -> None:
-        self.commits.after_commit(lambda is_owner: self._answer(turn, reply, is_owner=is_owner))
+        self.commits.after_commit(lambda is_owner: self._send_reply(turn, reply, is_owner=is_owner))
 
-    def _answer(self, turn: Turn, reply: Reply, *, is_owner: bool) -> None:
+    def _send_reply(self, turn: Turn, reply: Reply, *, is_owner: bool) -> None:
         self._asks.pop(turn.ask.token, None)
         for future in turn.waiting:
             if not future.done():
@@ -285,13 +287,13 @@ class Activation:
 
     async def release(self) -> None:
         """Call `stopped`, and give up the ownership."""
-        answered: asyncio.Future[bool] = self.host.link.loop.create_future()
+        replied: asyncio.Future[bool] = self.host.connection.loop.create_future()
         if self._asks:
-            self.commits.after_commit(answered.set_result)
-            await asyncio.shield(answered)
+            self.commits.after_commit(replied.set_result)
+            await asyncio.shield(replied)
         if await self.commits.durable():
             await self.turns.stop()
-            self.ledger.own(None)
+            self.buffer.own(None)
             await self.commits.durable()
         self.drop()
 
@@ -304,7 +306,7 @@ class Activation:
         self.host.forget(self)
         self.commits.fence()
         for turn in tuple(self._asks.values()):
-            self._answer(turn, MOVED, is_owner=False)
+            self._send_reply(turn, MOVED, is_owner=False)
         if self.actor is not None:
             self.actor.stop()
 
@@ -320,7 +322,7 @@ class EntityActor(Actor):
         activation = self._activation
         if type(message) is Turn:
             return activation.take(message)
-        if isinstance(message, LookAtInbox):
+        if isinstance(message, CheckInbox):
             return activation.inbox.handle_some()
         if isinstance(message, Passivate):
             return activation.release()

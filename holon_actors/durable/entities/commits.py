@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.durable.entities.write_buffer import Ledger
+from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
 
@@ -26,9 +26,11 @@ Callback = Callable[[bool], None]  # gets False if another activation owns the e
 class Commits:
     """The writes of one activation. `on_fenced` is called when it has lost the entity."""
 
-    def __init__(self, host: EntityHost, ledger: Ledger, on_fenced: Callable[[], None]) -> None:
+    def __init__(
+        self, host: EntityHost, buffer: WriteBuffer, on_fenced: Callable[[], None]
+    ) -> None:
         self.is_fenced = False
-        self._host, self._ledger, self._on_fenced = host, ledger, on_fenced
+        self._host, self._buffer, self._on_fenced = host, buffer, on_fenced
         self._next: list[Callback] = []
         self._in_flight: list[Callback] | None = None
         self._is_writing = False
@@ -37,7 +39,7 @@ class Commits:
     @property
     def is_durable(self) -> bool:
         """True if all changes so far are committed."""
-        return not (self._is_writing or self._ledger.is_changed)
+        return not (self._is_writing or self._buffer.is_changed)
 
     def after_commit(self, callback: Callback) -> None:
         """Call back when all turns so far are durable, and the ownership is confirmed."""
@@ -51,16 +53,16 @@ class Commits:
         """Wait until all changes so far are committed. Returns False if they never will be."""
         if self.is_fenced or self.is_durable:
             return not self.is_fenced
-        future: asyncio.Future[bool] = self._host.link.loop.create_future()
+        future: asyncio.Future[bool] = self._host.connection.loop.create_future()
 
-        def answer(is_owner: bool) -> None:
+        def resolve(is_owner: bool) -> None:
             if not future.done():
                 future.set_result(is_owner)
 
-        if self._in_flight is not None and not self._ledger.is_changed:
-            self._in_flight.append(answer)
+        if self._in_flight is not None and not self._buffer.is_changed:
+            self._in_flight.append(resolve)
         else:
-            self.after_commit(answer)
+            self.after_commit(resolve)
         return await future
 
     def flush_soon(self) -> None:
@@ -71,7 +73,7 @@ class Commits:
 
     def confirm(self, heads: Sequence[Row]) -> bool:
         """Return whether a read of the head row shows the last write, and fence if it does not."""
-        if not any(row.stamp == self._ledger.stamp for row in heads):
+        if not any(row.stamp == self._buffer.row_version for row in heads):
             self.fence()
         return not self.is_fenced
 
@@ -86,21 +88,21 @@ class Commits:
 
     def _flush(self) -> None:
         self._is_scheduled = False
-        ledger, host = self._ledger, self._host
-        if self.is_fenced or self._in_flight is not None or not (self._next or ledger.is_changed):
+        buffer, host = self._buffer, self._host
+        if self.is_fenced or self._in_flight is not None or not (self._next or buffer.is_changed):
             return
-        self._in_flight, self._next, self._is_writing = self._next, [], ledger.is_changed
+        self._in_flight, self._next, self._is_writing = self._next, [], buffer.is_changed
         operation: asyncio.Future[Any]
         if self._is_writing:
-            operation = host.link.write(ledger.write(), patient=True)
+            operation = host.connection.write(buffer.write(), retry_config_errors=True)
         else:
-            operation = host.reads.read(keys.only(ledger.name.head))
-        operation.add_done_callback(self._ended, context=host.context)
+            operation = host.reads.read(keys.only(buffer.name.head))
+        operation.add_done_callback(self._finished, context=host.context)
 
-    def _ended(self, operation: asyncio.Future[Any]) -> None:
+    def _finished(self, operation: asyncio.Future[Any]) -> None:
         if self.is_fenced:
             return
-        ledger = self._ledger
+        buffer = self._buffer
         if operation.cancelled():
             is_owner = False
         elif self._is_writing:
@@ -113,8 +115,8 @@ class Commits:
         was_writing = self._is_writing
         callbacks, self._in_flight, self._is_writing = self._in_flight or [], None, False
         if was_writing:
-            self._host.note_write(ledger)
+            self._host.note_write(buffer)
         for callback in callbacks:
             callback(True)
-        if self._next or ledger.is_changed:
+        if self._next or buffer.is_changed:
             self._flush()

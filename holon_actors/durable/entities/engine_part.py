@@ -12,7 +12,7 @@ from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.host import EntityHost, types_of
 from holon_actors.durable.entities.router import Router
 from holon_actors.durable.entities.sends import RecentSends
-from holon_actors.durable.host.job_runner import Host
+from holon_actors.durable.host.job_runner import JobRunner
 from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
@@ -44,28 +44,28 @@ class Entities:
     def _router_of(self, jobs: JobStore) -> Router:
         found = self._routers.get(jobs)
         if found is None:
-            found = self._routers[jobs] = Router(self._engine, jobs.link, self._sends)
+            found = self._routers[jobs] = Router(self._engine, jobs.connection, self._sends)
         return found
 
-    async def start(self, host: Host, jobs: JobStore) -> None:
+    async def start(self, runner: JobRunner, jobs: JobStore) -> None:
         """Host the entities, if there are any. Call this before the lease is written."""
         if self.types:
-            self.host = EntityHost(self._engine, host, self.types, self._max_active)
+            self.host = EntityHost(self._engine, runner, self.types, self._max_active)
             self.host_router = self._router_of(jobs)
             self.host_router.host = self.host
-            host.duties += self.host.duties
+            runner.periodic_tasks += self.host.periodic_tasks
             await self.host.start(self._engine.system)
 
-    async def drain(self, host: Host, timeout_s: float | None) -> None:
+    async def drain(self, runner: JobRunner, timeout_s: float | None) -> None:
         """Release the jobs and the entities of an engine."""
         if self.host is None:
-            await host.drain(timeout_s)
+            await runner.drain(timeout_s)
         elif self.host.has_successors:
-            await asyncio.gather(host.drain(timeout_s), self.host.drain(timeout_s))
+            await asyncio.gather(runner.drain(timeout_s), self.host.drain(timeout_s))
         else:  # steps in flight may still need them
-            began = host.link.local_time()
-            await host.drain(timeout_s)
-            took_s = host.link.local_time() - began
+            started = runner.connection.local_time()
+            await runner.drain(timeout_s)
+            took_s = runner.connection.local_time() - started
             await self.host.drain(None if timeout_s is None else timeout_s - took_s)
 
     def abort(self) -> None:

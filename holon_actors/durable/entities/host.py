@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.periodic_tasks import Duty
+from holon_actors.durable.connection.periodic_tasks import PeriodicTask
 from holon_actors.durable.connection.store_connection import POLL_S
 from holon_actors.durable.entities import placement
 from holon_actors.durable.entities.activation import Activation, EntityActor
@@ -31,9 +31,9 @@ from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.entities.polling import EntityPoller
 from holon_actors.durable.entities.reads import SharedReads
 from holon_actors.durable.entities.states import EntityType, Loaded
-from holon_actors.durable.entities.write_buffer import Ledger
+from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.host.job_runner import Host
+from holon_actors.durable.host.job_runner import JobRunner
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Reminder
 from holon_actors.errors import ConfigError
@@ -96,12 +96,12 @@ class EntityHost:
     gateway: EntityGateway
 
     def __init__(
-        self, owner: DurableEngine, host: Host, types: dict[str, EntityType], max_active: int
+        self, owner: DurableEngine, runner: JobRunner, types: dict[str, EntityType], max_active: int
     ) -> None:
-        self.owner, self.jobs, self.types = owner, host, types
-        self.id, self.link, self.context = host.id, host.link, host.context
-        self.retention_s, self.name_of_flow = host.retention_s, host.registry.name_of
-        self.reads = SharedReads(host.link, host.spawn)
+        self.owner, self.jobs, self.types = owner, runner, types
+        self.id, self.connection, self.context = runner.id, runner.connection, runner.context
+        self.retention_s, self.name_of_flow = runner.retention_s, runner.registry.name_of
+        self.reads = SharedReads(runner.connection, runner.spawn)
         # By type, and then by key with the one that was used last at the end.
         self.active: dict[str, OrderedDict[str, Activation]] = {n: OrderedDict() for n in types}
         self.unreadable: dict[Name, int] = {}  # with the stamp of the head
@@ -110,17 +110,17 @@ class EntityHost:
         self.is_draining = False
         self.poller = EntityPoller(self)
         self._drain_rounds = 0
-        self._polling = Duty("entities", self.poller.poll)
-        self.duties = [
+        self._polling = PeriodicTask("entities", self.poller.poll)
+        self.periodic_tasks = [
             self._polling,
-            Duty("passivation", self._passivate_some),
-            Duty("entity-ids", self.poller.delete_expired),
+            PeriodicTask("passivation", self._passivate_some),
+            PeriodicTask("entity-ids", self.poller.delete_expired),
         ]
         self._max_active = max_active
         self._activating: dict[Name, list[asyncio.Future[Reply]]] = {}
         self._closing = 0
         self._address: str | None = None
-        self._hosts, self._hosts_of = Hosts(()), host.leases.peers
+        self._hosts, self._hosts_of = Hosts(()), runner.leases.peers
         self._balanced_for: object = None
         self._to_examine: deque[Activation] = deque()
         self._actor_count = 0
@@ -141,8 +141,8 @@ class EntityHost:
 
     def _announce(self) -> None:
         versions = {name: kind.version for name, kind in self.types.items()}
-        offer = placement.offer(self._address, versions, is_draining=self.is_draining)
-        self.jobs.offers[placement.OFFER] = offer
+        capability = placement.capability(self._address, versions, is_draining=self.is_draining)
+        self.jobs.capabilities[placement.ENTITY_HOSTING] = capability
 
     @property
     def hosts(self) -> Hosts:
@@ -177,12 +177,12 @@ class EntityHost:
         entity_type, key = activation.name
         if key in (of_type := self.active[entity_type]):
             of_type.move_to_end(key)
-        return self.link.local_time()
+        return self.connection.local_time()
 
     def call_soon(self, callback: Callable[[], None]) -> None:
         """Like that of the event loop, but all activations share one of its callbacks."""
         if not self._soon:
-            self.link.loop.call_soon(self._call_all, context=self.context)
+            self.connection.loop.call_soon(self._call_all, context=self.context)
         self._soon.append(callback)
 
     def _call_all(self) -> None:
@@ -190,17 +190,17 @@ class EntityHost:
         for callback in callbacks:
             callback()
 
-    def note_write(self, ledger: Ledger) -> None:
+    def note_write(self, buffer: WriteBuffer) -> None:
         """Act at once on the messages, jobs and reminders of a write."""
-        if ledger.has_work_for_hosts:
-            ledger.has_work_for_hosts = ledger.is_changed
+        if buffer.has_work_for_hosts:
+            buffer.has_work_for_hosts = buffer.is_changed
             self.poll_soon()
-        elif ledger.head.wake_at is not None:
-            self.poller.note_due(ledger.head.wake_at)
+        elif buffer.head.wake_at is not None:
+            self.poller.note_due(buffer.head.wake_at)
 
     def poll_soon(self) -> None:
         """Look for stored messages without waiting for the next poll."""
-        self._polling.hurry()
+        self._polling.trigger()
 
     def forget(self, activation: Activation) -> None:
         """Remove an activation that has ended."""
@@ -225,7 +225,7 @@ class EntityHost:
         activation = self.find(name)
         if activation is not None and activation.number == request.activation:
             return activation.ask(request)
-        future: asyncio.Future[Reply] = self.link.loop.create_future()
+        future: asyncio.Future[Reply] = self.connection.loop.create_future()
         future.set_result(MOVED)
         return future
 
@@ -233,7 +233,7 @@ class EntityHost:
         """Own an entity, unless another host does. A host that drains does so only for one of its
         turns in flight, which could not finish otherwise.
         """
-        future: asyncio.Future[Reply] = self.link.loop.create_future()
+        future: asyncio.Future[Reply] = self.connection.loop.create_future()
         if name not in self._activating:
             self._activating[name] = []
             self.jobs.spawn(self._activate_for_all(name, is_for_turn))
@@ -248,7 +248,7 @@ class EntityHost:
             reply = failed(error)
         finally:
             for future in self._activating.pop(name):
-                if not future.done() and not self.link.loop.is_closed():
+                if not future.done() and not self.connection.loop.is_closed():
                     future.set_result(reply)
 
     async def _activate(self, name: Name, is_for_turn: bool) -> Reply:
@@ -270,38 +270,43 @@ class EntityHost:
             if lease.rows[0]:
                 return MOVED
         await self.jobs.time_slice.wait()
-        stamp = heads[0].stamp if heads else ABSENT
-        loaded = self._load(kind, head, stamp, large[0].value if large else head.state)
-        ledger = Ledger(head, stamp, (Reminder.of(row.value) for row in reminders), self.link.stamp)
-        ledger.own(self.id)
-        activation = Activation(self, kind, ledger, loaded)
-        if not await self._claim(ledger):
+        row_version = heads[0].stamp if heads else ABSENT
+        loaded = self._load(kind, head, row_version, large[0].value if large else head.state)
+        buffer = WriteBuffer(
+            head,
+            row_version,
+            (Reminder.of(row.value) for row in reminders),
+            self.connection.new_row_version,
+        )
+        buffer.own(self.id)
+        activation = Activation(self, kind, buffer, loaded)
+        if not await self._claim(buffer):
             return MOVED
         is_due = head.wake_at is not None and head.wake_at <= snapshot.now
         self._add(activation, has_work=bool(inbox) or is_due)
         return Reply("ok", activation=activation.number)
 
-    async def _claim(self, ledger: Ledger) -> bool:
+    async def _claim(self, buffer: WriteBuffer) -> bool:
         """Write the head, with a stamp that it can never have again.
 
         The head of an entity without state is deleted on release. A late copy of the write that has
         created it would then restore its stamp, and a write of this activation would pass.
         """
-        link, is_new = self.link, ledger.stamp == ABSENT
+        connection, is_new = self.connection, buffer.row_version == ABSENT
         while True:
-            failed_commits = link.failed_commits
-            is_owner = await link.write(ledger.write(), patient=True)
-            if not (is_owner and is_new) or link.failed_commits == failed_commits:
+            failed_commits = connection.failed_commits
+            is_owner = await connection.write(buffer.write(), retry_config_errors=True)
+            if not (is_owner and is_new) or connection.failed_commits == failed_commits:
                 return is_owner
 
-    def _load(self, kind: EntityType, head: EntityHead, stamp: int, data: bytes) -> Loaded:
+    def _load(self, kind: EntityType, head: EntityHead, row_version: int, data: bytes) -> Loaded:
         name = Name(head.type, head.key)
         try:
             return kind.load(name, data, head.version) if head.version else kind.new_state()
         except StateUnreadable as error:
-            if self.unreadable.get(name) != stamp:
+            if self.unreadable.get(name) != row_version:
                 _log.error("%s", error)  # the message says it all
-            self.unreadable[name] = stamp
+            self.unreadable[name] = row_version
             if len(self.unreadable) > _UNREADABLE_REMEMBERED:
                 del self.unreadable[next(iter(self.unreadable))]
             raise
@@ -314,8 +319,8 @@ class EntityHost:
         activation.actor = self.gateway.spawn(EntityActor, activation, name=name)
         self.active[entity_type][key] = activation
         if has_work:
-            activation.inbox.signal_backlog()
-        self._make_room()
+            activation.inbox.check_backlog_first()
+        self._passivate_excess()
 
     # --- passivation ---
 
@@ -329,11 +334,11 @@ class EntityHost:
             activation.passivate()
             self.touch(activation)  # so that the search for the next one does not find it first
 
-    def _make_room(self) -> None:
+    def _passivate_excess(self) -> None:
         """Passivate the entities that were idle longest. One whose first ask is still on its way
         stays, or else callers could displace each other's entities for ever.
         """
-        new_since = self.link.local_time() - _FIRST_ASK_S
+        new_since = self.connection.local_time() - _FIRST_ASK_S
         for _ in range(self.active_count - self._closing - self._max_active):
             oldest = (
                 next((a for a in each.values() if not a.is_closing), None)
@@ -346,7 +351,7 @@ class EntityHost:
 
     async def _passivate_some(self) -> Idle:
         """Passivate idle entities, and hand over those that belong on another host."""
-        now = self.link.local_time()
+        now = self.connection.local_time()
         for entity_type, of_type in self.active.items():
             idle_since = now - self.types[entity_type].idle_timeout_s
             for _ in range(min(len(of_type), _EXAMINED)):
@@ -356,7 +361,7 @@ class EntityHost:
                 oldest.used_at = self.touch(oldest)
                 if not oldest.is_busy:
                     self._passivate(oldest)
-        self._make_room()
+        self._passivate_excess()
         self._rebalance()
         ends = [
             next(iter(of_type.values())).used_at + self.types[entity_type].idle_timeout_s
@@ -376,7 +381,7 @@ class EntityHost:
         handed_over = 0
         for _ in range(min(len(self._to_examine), _EXAMINED)):
             activation = self._to_examine.popleft()
-            ranked = hosts.ranked(activation.name, activation.ledger.head.version)
+            ranked = hosts.ranked(activation.name, activation.buffer.head.version)
             if ranked and ranked[0].engine != self.id and ranked[0].address is not None:
                 handed_over += not activation.is_closing
                 self._passivate(activation)
@@ -397,7 +402,7 @@ class EntityHost:
         found = None if name is None else self.find(name)
         return found is not None and found.is_closing and found.turns.is_stopping
 
-    def refuses_asks_of(self, name: Name | None) -> bool:
+    def rejects_asks_of(self, name: Name | None) -> bool:
         """Return True for a `stopped` hook late in a drain. Hooks that ask each other would go on
         activating each other's entities.
         """

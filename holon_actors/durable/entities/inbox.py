@@ -21,7 +21,7 @@ from holon_actors.storage.store import Row
 if TYPE_CHECKING:
     from holon_actors.durable.entities.activation import Activation
 
-__all__ = ["Inbox", "LookAtInbox", "message_of"]
+__all__ = ["CheckInbox", "Inbox", "message_of"]
 
 _PAGE = 64  # after so many turns, asks get theirs
 _PAGE_S = 1.0  # or after this time
@@ -30,7 +30,7 @@ _BACKLOG_S = 10.0  # for which the messages that an activation finds come before
 _log = logging.getLogger("holon_actors.durable")
 
 
-class LookAtInbox(DeadLetterSuppression):
+class CheckInbox(DeadLetterSuppression):
     """Stored messages or reminders may be due."""
 
 
@@ -50,33 +50,33 @@ class Inbox:
     def __init__(self, activation: Activation) -> None:
         self.is_busy = False  # a look is in the mailbox, or is going on
         self._activation = activation
-        self._signals: dict[bytes, None] = {}  # deleted once all that they announce is handled
+        self._markers: dict[bytes, None] = {}  # deleted once all that they announce is handled
         self._has_backlog = False
 
-    def signal_backlog(self) -> None:
+    def check_backlog_first(self) -> None:
         """Have the messages that were stored before the activation handled before asks."""
         self._has_backlog = True
-        self.signal()
+        self.check_soon()
 
-    def signal(self, key: bytes | None = None) -> None:
+    def check_soon(self, key: bytes | None = None) -> None:
         """Have the inbox looked at. `key` is that of a signal which announces a message."""
         if key is not None:
-            self._signals[key] = None
+            self._markers[key] = None
         if not self.is_busy and not self._activation.is_closing:
             self.is_busy = True
-            self._activation.tell(LookAtInbox())
+            self._activation.tell(CheckInbox())
 
     async def handle_some(self) -> None:
         """Handle one page, and come back for the next one behind the asks that wait."""
         if self._has_backlog:
             self._has_backlog = False
-            until = self._activation.host.link.local_time() + _BACKLOG_S
+            until = self._activation.host.connection.local_time() + _BACKLOG_S
             has_more = await self.handle_all(until)
         else:
             has_more, _ = await self._handle_page()
         self.is_busy = False
-        if has_more or self._signals:
-            self.signal()
+        if has_more or self._markers:
+            self.check_soon()
 
     async def handle_all(self, until: float = inf) -> bool:
         """Handle the messages that are stored now, unless one fails and waits for its retry.
@@ -86,26 +86,26 @@ class Inbox:
         waits.
         """
         activation = self._activation
-        began: float | None = None
+        started: float | None = None
         while True:
             has_more, (now, reached) = await self._handle_page()
-            began = began or now
-            if not has_more or reached > began + 1.0:  # times of senders may be a little ahead
+            started = started or now
+            if not has_more or reached > started + 1.0:  # times of senders may be a little ahead
                 return has_more
             is_awaited = activation.has_asks or not activation.is_closing
-            if not is_awaited or activation.host.link.local_time() >= until:
+            if not is_awaited or activation.host.connection.local_time() >= until:
                 return True
 
     async def _handle_page(self) -> tuple[bool, tuple[float, float]]:
         """Returns whether there may be more, the store's time, and that of the last message."""
         activation = self._activation
-        ledger, host = activation.ledger, activation.host
+        buffer, host = activation.buffer, activation.host
         if not await activation.commits.durable():  # or the read would find handled messages
-            self._signals.clear()
+            self._markers.clear()
             return False, (0.0, 0.0)
-        signals, failure = list(self._signals), ledger.head.failure
-        ranges = [keys.only(ledger.name.head), keys.under(ledger.name.inbox, _PAGE)]
-        if failure is not None and failure[0].startswith(ledger.name.inbox):
+        markers, failure = list(self._markers), buffer.head.failure
+        ranges = [keys.only(buffer.name.head), keys.under(buffer.name.inbox, _PAGE)]
+        if failure is not None and failure[0].startswith(buffer.name.inbox):
             ranges.append(keys.only(failure[0]))
         snapshot = await host.reads.read(*ranges)
         (heads, page, *failed), now, reached = snapshot.rows, snapshot.now, 0.0
@@ -113,44 +113,44 @@ class Inbox:
             return False, (now, reached)
         first = [row for rows in failed for row in rows]
         rows = deque([*first, *(row for row in page if row not in first)])
-        has_more, until = True, host.link.local_time() + _PAGE_S
+        has_more, until = True, host.connection.local_time() + _PAGE_S
         for _ in range(_PAGE):
             due = self._next(rows, now)
             if due is None:
-                has_more = len(page) == _PAGE and ledger.head.failure is None
+                has_more = len(page) == _PAGE and buffer.head.failure is None
                 break
-            if reached and host.link.local_time() >= until:
+            if reached and host.connection.local_time() >= until:
                 break
             if not await activation.ready_for_turn():
                 return False, (now, reached)
             reached = due[1].sent_at
             await self._handle(*due, now)
         if not has_more:
-            for key in signals:
-                del self._signals[key]
-                ledger.put(key, None)
+            for key in markers:
+                del self._markers[key]
+                buffer.put(key, None)
         activation.commits.flush_soon()
         return has_more, (now, reached)
 
     def _next(self, rows: deque[Row], now: float) -> tuple[bytes, Stored, Reminder | None] | None:
         """Take the message or the reminder that is next, if it is due."""
-        ledger = self._activation.ledger
-        failure, reminder = ledger.head.failure, ledger.first_reminder()
+        buffer = self._activation.buffer
+        failure, reminder = buffer.head.failure, buffer.first_reminder()
         if failure is not None and failure[2] > now:
             return None
         stored = Stored.of(rows[0].value) if rows else None
         if reminder is not None and reminder.due <= now:
-            key = ledger.key_of(reminder.name)
+            key = buffer.key_of(reminder.name)
             is_first = stored is None or reminder.due < stored.sent_at
             if is_first if failure is None else failure[0] == key:
-                return key, Stored(reminder.data, reminder.due, [*ledger.name]), reminder
+                return key, Stored(reminder.data, reminder.due, [*buffer.name]), reminder
         return None if stored is None else (rows.popleft().key, stored, None)
 
     async def _handle(
         self, key: bytes, stored: Stored, reminder: Reminder | None, now: float
     ) -> None:
         activation = self._activation
-        ledger, turns, host = activation.ledger, activation.turns, activation.host
+        buffer, turns, host = activation.buffer, activation.turns, activation.host
         activation.used_at = host.touch(activation)
         outcome: Any = None if turns.is_started else await turns.start()
         if outcome is None:
@@ -158,7 +158,7 @@ class Inbox:
         if not isinstance(outcome, Outcome):
             outcome = await outcome
         if isinstance(outcome, Handled):
-            ledger.consume(key, reminder, now)
+            buffer.consume(key, reminder, now)
             activation.apply(outcome)
         else:
             self._fail(key, stored, reminder, outcome)
@@ -167,18 +167,18 @@ class Inbox:
     def _fail(
         self, key: bytes, stored: Stored, reminder: Reminder | None, error: Exception
     ) -> None:
-        ledger, host = self._activation.ledger, self._activation.host
+        buffer, host = self._activation.buffer, self._activation.host
         data, kind = dump_error(error), "message" if reminder is None else "reminder"
-        host.counts[ledger.name.type, "failed"] += 1
+        host.counts[buffer.name.type, "failed"] += 1
         is_final = isinstance(error, Rejected)
-        attempts = ledger.fail(key, error_text(data), host.link.due_in(0), is_final=is_final)
+        attempts = buffer.fail(key, error_text(data), host.connection.due_in(0), is_final=is_final)
         if attempts is None:
             _log.warning(
-                "%s: a stored %s has failed, and is retried", ledger.name, kind, exc_info=error
+                "%s: a stored %s has failed, and is retried", buffer.name, kind, exc_info=error
             )
             return
-        now = host.link.now()
-        ledger.consume(key, reminder, now)
-        ledger.add_dead_letter(DeadLetter(*ledger.name, kind, stored.packed(), data, attempts, now))
-        host.dead_letters[ledger.name.type] += 1
-        _log.error("%s: a stored %s is now a dead letter: %r", ledger.name, kind, error_text(data))
+        now = host.connection.now()
+        buffer.consume(key, reminder, now)
+        buffer.add_dead_letter(DeadLetter(*buffer.name, kind, stored.packed(), data, attempts, now))
+        host.dead_letters[buffer.name.type] += 1
+        _log.error("%s: a stored %s is now a dead letter: %r", buffer.name, kind, error_text(data))

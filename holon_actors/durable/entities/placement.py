@@ -9,12 +9,14 @@ from typing import Any, NamedTuple
 from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.durable.rows.layouts import Lease
 
-__all__ = ["HostInfo", "Hosts", "offer"]
+__all__ = ["HostInfo", "Hosts", "capability"]
 
-OFFER = "entities"
+ENTITY_HOSTING = "entities"
 
 
-def offer(address: str | None, versions: dict[str, int], *, is_draining: bool) -> dict[str, Any]:
+def capability(
+    address: str | None, versions: dict[str, int], *, is_draining: bool
+) -> dict[str, Any]:
     """Return what a host announces in its lease."""
     return {"address": address, "versions": versions, "draining": is_draining}
 
@@ -38,7 +40,7 @@ class Hosts:
                 lease.engine, given["address"], given["versions"], given["draining"], lease.until
             )
             for lease in leases
-            if (given := lease.offers.get(OFFER)) is not None
+            if (given := lease.capabilities.get(ENTITY_HOSTING)) is not None
         }
 
     def of_type(self, entity_type: str) -> list[HostInfo]:

@@ -35,60 +35,62 @@ class EntityPoller:
     """Finds the work of one host. When idle, it is one read."""
 
     def __init__(self, host: EntityHost) -> None:
-        self._host, self._link = host, host.link
+        self._host, self._connection = host, host.connection
         self._from: dict[str, bytes] = {}  # by type: behind the signals that are for others
         self._due: float | None = None  # a reminder that comes before the next poll
         self._starting: dict[bytes, asyncio.Task[None]] = {}  # by the key in the outbox
 
     def note_due(self, at: float) -> None:
         """Poll at a time, if that is before the next regular poll."""
-        if at < self._link.now() + POLL_S and (self._due is None or at < self._due):
+        if at < self._connection.now() + POLL_S and (self._due is None or at < self._due):
             self._due = at
             self._host.poll_soon()
 
     async def poll(self) -> float | Idle:
         """Look once. Returns the seconds until the next look."""
-        host, link = self._host, self._link
+        host, connection = self._host, self._connection
         types = [] if host.is_draining else list(host.types)
         ranges = [keys.under(entity_layouts.OUTBOX, _ROWS)]
         for each in types:
-            due = keys.until(entity_layouts.signals(each), link.in_seconds(0), _ROWS)
+            due = keys.until(entity_layouts.timers(each), connection.in_seconds(0), _ROWS)
             ranges.append(due._replace(start=self._from.get(each, due.start)))
         orphans = host.jobs.leases.orphan_ranges(entity_layouts.EMPTY_HEADS)
-        snapshot = await link.read([*ranges, *orphans], patient=True)
+        snapshot = await connection.read([*ranges, *orphans], retry_config_errors=True)
         outbox, *rest = snapshot.rows
         has_more = len(outbox) == _ROWS
         for each, rows in zip(types, rest, strict=False):
             self._from.pop(each, None)
             if len(rows) == _ROWS:
                 self._from[each], has_more = rows[-1].key + b"\x00", True
-            await self._take_signals(each, rows)
+            await self._take_timers(each, rows)
         await self._start_jobs(outbox)
         await self._delete_empty_heads([row for rows in rest[len(types) :] for row in rows])
         if self._due is not None and self._due < snapshot.now:
             self._due = None
-        soon_s = POLL_S if self._due is None else max(self._due - link.now(), 0) + 1e-3
-        timers = [entity_layouts.signals(each) for each in types]
+        soon_s = POLL_S if self._due is None else max(self._due - connection.now(), 0) + 1e-3
+        timers = [entity_layouts.timers(each) for each in types]
         return 0.0 if has_more else Idle(min(soon_s, POLL_S), timers=timers)
 
-    async def _take_signals(self, entity_type: str, rows: Sequence[Row]) -> None:
-        host, of_inboxes = self._host, entity_layouts.inbox_signals(entity_type)
+    async def _take_timers(self, entity_type: str, rows: Sequence[Row]) -> None:
+        host, of_inboxes = self._host, entity_layouts.inbox_markers(entity_type)
         by_name: dict[Name, list[bytes | None]] = {}
         for row in rows:
             name = Name(entity_type, unpack(row.value)[0])
             by_name.setdefault(name, []).append(row.key if row.key.startswith(of_inboxes) else None)
         absent = [name for name in by_name if host.find(name) is None]
-        heads = await self._link.get([name.head for name in absent], patient=True)
+        heads = await self._connection.get([name.head for name in absent], retry_config_errors=True)
         own = [
-            name for name, row in zip(absent, heads, strict=True) if self._is_for_here(name, row)
+            name
+            for name, row in zip(absent, heads, strict=True)
+            if self._is_for_this_host(name, row)
         ]
         await asyncio.gather(*map(host.activate, own))
-        for name, signals in by_name.items():
+        for name, timers in by_name.items():
             if (activation := host.find(name)) is not None:
-                for key in signals:
-                    activation.inbox.signal(key)
+                for key in timers:
+                    activation.inbox.check_soon(key)
 
-    def _is_for_here(self, name: Name, row: Row | None) -> bool:
+    def _is_for_this_host(self, name: Name, row: Row | None) -> bool:
         host = self._host
         head = EntityHead(*name) if row is None else EntityHead.of(row.value)
         if row is not None and host.unreadable.get(name) == row.stamp:
@@ -100,7 +102,9 @@ class EntityPoller:
 
     async def empty_outbox(self) -> None:
         """Create all jobs that turns have submitted."""
-        async for rows in self._link.scan(keys.under(entity_layouts.OUTBOX), _ROWS, patient=True):
+        async for rows in self._connection.scan(
+            keys.under(entity_layouts.OUTBOX), _ROWS, retry_config_errors=True
+        ):
             await self._start_jobs(rows)
 
     async def start_jobs(self, outbox_keys: Sequence[bytes]) -> None:
@@ -123,14 +127,14 @@ class EntityPoller:
 
     async def _start_job(self, row: Row) -> None:
         """Create a job of the outbox, in the write that removes it from there."""
-        link, submitted = self._link, Submitted.of(row.value)
+        connection, submitted = self._connection, Submitted.of(row.value)
         job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
-        job.schedule(min(keys.time_of(row.key[1:]), link.in_seconds(0)))
+        job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
         job.put(row.key, None)
-        if await self._host.jobs.create(job, patient=True):
+        if await self._host.jobs.create(job, retry_config_errors=True):
             return
         wanted = [keys.only(keys.head(job.head.id)), keys.only(keys.outcome(job.head.id))]
-        snapshot = await link.read(wanted, patient=True)
+        snapshot = await connection.read(wanted, retry_config_errors=True)
         heads, outcomes = snapshot.rows
         if not heads or (other := Head.of(heads[0].value)).nonce == job.head.nonce:
             return
@@ -141,57 +145,65 @@ class EntityPoller:
             puts = [(entity_layouts.DEAD_LETTERS + row.key[1:], letter.packed())]
         elif job.head.subscriber is not None and other.status in (*FINISHED, "paused"):
             update = _update_of(other, outcomes, snapshot.now)
-            puts = entity_layouts.delivery(name, update, keys.number(link.stamp()))
-        removal = Write(row.key, row.stamp, link.stamp(), None, puts)
-        if await link.write(removal, patient=True) and error is not None:
+            puts = entity_layouts.delivery(name, update, keys.number(connection.new_row_version()))
+        removal = Write(row.key, row.stamp, connection.new_row_version(), None, puts)
+        if await connection.write(removal, retry_config_errors=True) and error is not None:
             self._host.dead_letters[name.type] += 1
             _log.error("%s: a job that it has submitted is now a dead letter: %s", name, error)
 
     async def _delete_empty_heads(self, rows: Sequence[Row]) -> None:
         """Delete what is left of entities that a dead host had only read."""
-        link, names = self._link, [Name(*unpack(row.value)) for row in rows]
-        heads = await link.get([name.head for name in names], patient=True)
+        connection, names = self._connection, [Name(*unpack(row.value)) for row in rows]
+        heads = await connection.get([name.head for name in names], retry_config_errors=True)
         writes, lease_keys = [], []
         for row, found in zip(rows, heads, strict=True):
             if found is None or (head := EntityHead.of(found.value)).owner is None:
                 continue
             prefix = entity_layouts.EMPTY_HEADS + keys.text(head.owner)
             if head.is_empty and row.key.startswith(prefix):
-                writes.append(Write(found.key, found.stamp, link.stamp(), None, (), [row.key]))
+                writes.append(
+                    Write(found.key, found.stamp, connection.new_row_version(), None, (), [row.key])
+                )
                 lease_keys.append(keys.lease(head.owner))
-        leases = await link.get(lease_keys, patient=True)
+        leases = await connection.get(lease_keys, retry_config_errors=True)
         orphans = (write for write, lease in zip(writes, leases, strict=True) if lease is None)
-        await asyncio.gather(*(link.write(write, patient=True) for write in orphans))
+        await asyncio.gather(
+            *(connection.write(write, retry_config_errors=True) for write in orphans)
+        )
 
     async def delete_expired(self) -> float | Idle:
         """Delete the ids whose time is over. Returns the seconds until the next call."""
-        link, now = self._link, self._link.now()
+        connection, now = self._connection, self._connection.now()
         ranges = [
             keys.until(each, now, _EXPIRED)
             for each in (entity_layouts.MARKS, entity_layouts.ID_EXPIRIES)
         ]
-        marks, ids = (await link.read(ranges, patient=True)).rows
+        marks, ids = (await connection.read(ranges, retry_config_errors=True)).rows
         writes = []
         if marks:
             # With a limit, so that no write takes long.
-            further = await link.read(
-                [Range(marks[-1].key, ranges[0].end, 10 * _EXPIRED)], patient=True
+            further = await connection.read(
+                [Range(marks[-1].key, ranges[0].end, 10 * _EXPIRED)], retry_config_errors=True
             )
             last = (further.rows[0] or marks)[-1]
             clear = (entity_layouts.MARKS, last.key)
-            writes.append(Write(last.key, last.stamp, link.stamp(), None, clears=[clear]))
+            writes.append(
+                Write(last.key, last.stamp, connection.new_row_version(), None, clears=[clear])
+            )
         jobs = [unpack(row.value)[0] for row in ids]
         wanted = [job for job in dict.fromkeys(jobs) if job is not None]
-        heads = await link.get([keys.head(job) for job in wanted], patient=True)
+        heads = await connection.get([keys.head(job) for job in wanted], retry_config_errors=True)
         retained = {job for job, head in zip(wanted, heads, strict=True) if head is not None}
         for row, job in zip(ids, jobs, strict=True):
-            key, stamp = row.key[9:], link.stamp()
+            key, row_version = row.key[9:], connection.new_row_version()
             later = (
                 entity_layouts.ID_EXPIRIES + keys.time(now + max(self._host.retention_s, 1)) + key
             )
             puts, deletes = ([(later, pack(job))], []) if job in retained else ([], [key])
-            writes.append(Write(row.key, row.stamp, stamp, None, puts, deletes))
-        await asyncio.gather(*(link.write(write, patient=True) for write in writes))
+            writes.append(Write(row.key, row.stamp, row_version, None, puts, deletes))
+        await asyncio.gather(
+            *(connection.write(write, retry_config_errors=True) for write in writes)
+        )
         idle = Idle(1.0, timers=[each.start for each in ranges])
         return 0.0 if _EXPIRED in (len(marks), len(ids)) else idle
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.storage.store import Range, Snapshot
 
 __all__ = ["SharedReads"]
@@ -17,14 +17,16 @@ _READS_MAX = 200  # in one request
 class SharedReads:
     """Each read begins after its call, and is retried until it succeeds."""
 
-    def __init__(self, link: StoreLink, spawn: Callable[[Coroutine[Any, Any, None]], Any]) -> None:
-        self._link, self._spawn = link, spawn
+    def __init__(
+        self, connection: StoreConnection, spawn: Callable[[Coroutine[Any, Any, None]], Any]
+    ) -> None:
+        self._connection, self._spawn = connection, spawn
         self._queue: list[tuple[Sequence[Range], asyncio.Future[Snapshot]]] = []
         self._is_reading = False
 
     def read(self, *ranges: Range) -> asyncio.Future[Snapshot]:
         """See `Store.read`."""
-        future: asyncio.Future[Snapshot] = self._link.loop.create_future()
+        future: asyncio.Future[Snapshot] = self._connection.loop.create_future()
         self._queue.append((ranges, future))
         if not self._is_reading:
             self._is_reading = True
@@ -35,7 +37,7 @@ class SharedReads:
         try:
             while batch := self._queue[:_READS_MAX]:
                 wanted = [each for ranges, _ in batch for each in ranges]
-                snapshot = await self._link.read(wanted, patient=True)
+                snapshot = await self._connection.read(wanted, retry_config_errors=True)
                 del self._queue[: len(batch)]
                 at = 0
                 for ranges, future in batch:

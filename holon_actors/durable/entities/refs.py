@@ -180,7 +180,7 @@ async def _routed(engine: DurableEngine, verb: Literal["ask", "send"], *argument
     """
     try:
         router = engine._entities.host_router
-        if router is not None and router.link.loop is asyncio.get_running_loop():
+        if router is not None and router.connection.loop is asyncio.get_running_loop():
             return await getattr(router, verb)(*arguments)
         loop = _other_loop(engine)
         call = _call_router(engine, verb, arguments)
@@ -201,7 +201,7 @@ def _other_loop(engine: DurableEngine) -> asyncio.AbstractEventLoop | None:
     own = engine._own_jobs
     if own is None or engine._state not in ("running", "draining") or engine._pid != os.getpid():
         return None
-    loop = own.link.loop
+    loop = own.connection.loop
     return loop if loop.is_running() and loop is not asyncio.get_running_loop() else None
 
 

@@ -26,7 +26,7 @@ from holon_actors.actors import (
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import value_digest
 from holon_actors.durable.codec.stored_errors import load_error
-from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 from holon_actors.durable.entities.activation import Activation, reused
 from holon_actors.durable.entities.effects import current_turn
 from holon_actors.durable.entities.messages import (
@@ -58,7 +58,7 @@ _REMEMBERED = 10_000  # routes
 _MARK_S = 60.0  # for which a row outlasts the timeout of its caller
 _NO_TIMEOUT_MARK_S = 7 * 86_400.0
 _EXPIRED_LEASE_S = 3.0  # in which a host that is alive renews its lease after an outage
-_PATIENCE_IN_JOB_S = 30.0  # so that a job outlasts a restart of the only host, or a partition
+_WAIT_LIMIT_IN_JOB_S = 30.0  # so that a job outlasts a restart of the only host, or a partition
 _HISTORY_PAGE = 200
 
 
@@ -86,9 +86,9 @@ class _Search:
     last: AskEntity | None = None
 
     @property
-    def patience_s(self) -> float:
+    def wait_limit_s(self) -> float:
         """The time for which it waits while there is no host, or its host is unreachable."""
-        return 0.0 if self.job is None else _PATIENCE_IN_JOB_S
+        return 0.0 if self.job is None else _WAIT_LIMIT_IN_JOB_S
 
     def has_tried(self, activation: int) -> bool:
         """Return whether the last attempt has addressed this activation."""
@@ -98,14 +98,16 @@ class _Search:
 class Router:
     """Asks, sends and histories. `host` has the entities that are hosted on this event loop."""
 
-    def __init__(self, engine: DurableEngine, link: StoreLink, sends: RecentSends) -> None:
+    def __init__(
+        self, engine: DurableEngine, connection: StoreConnection, sends: RecentSends
+    ) -> None:
         self.host: EntityHost | None = None
-        self.link = link
+        self.connection = connection
         self._engine = engine
         self._sends = sends
         self._routes: dict[Name, _Route] = {}
         self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set at its end
-        self._deadlines, self._remote_calls = Deadlines(link), RemoteCalls(link)
+        self._deadlines, self._remote_calls = Deadlines(connection), RemoteCalls(connection)
         self._closing_waits = ClosingWaits()
         self._own_system: ActorSystem | None = None
         self._system_task: asyncio.Task[None] | None = None
@@ -136,7 +138,7 @@ class Router:
             job,
             None if sender is None else (sender.type, sender.key),
             job is not None or sends is not None or self._sends.by_others(name),
-            inf if timeout_s is None else self.link.loop.time() + timeout_s,
+            inf if timeout_s is None else self.connection.loop.time() + timeout_s,
         )
         try:
             reply = MOVED
@@ -153,7 +155,9 @@ class Router:
         except TimeoutError:
             if timeout_s is None:
                 raise
-            doing = self.link.failure and f"the store is unavailable: {self.link.failure}"
+            doing = (
+                self.connection.failure and f"the store is unavailable: {self.connection.failure}"
+            )
             late = AskTimeout(name, type(message).__name__, timeout_s, 0, doing or search.doing)
             late.args = (str(late).replace(", 0 unread)", "); it may still be applied"),)
             raise late from None
@@ -165,8 +169,8 @@ class Router:
 
     async def _deliver(self, search: _Search) -> Reply:
         """Make attempts until one has a reply."""
-        name, tries = search.name, 0
-        if self.host is not None and self.host.refuses_asks_of(_asking_entity()):
+        name, attempts = search.name, 0
+        if self.host is not None and self.host.rejects_asks_of(_asking_entity()):
             return _deadlock_of_hooks(name)
         if (lookup := self._lookups.get(name)) is not None:
             await lookup.wait()  # its result is likely to serve this ask too
@@ -186,9 +190,9 @@ class Router:
             if found.status != "moved":
                 return found
             self._routes.pop(name, None)
-            if tries:
-                await asyncio.sleep(backoff_s(tries, 0.005, POLL_S, "exponential"))
-            tries += 1
+            if attempts:
+                await asyncio.sleep(backoff_s(attempts, 0.005, POLL_S, "exponential"))
+            attempts += 1
 
     async def _wait_closed(self, local: Activation) -> bool:
         """Wait for the end of an activation. Returns False if that waits for the caller."""
@@ -200,7 +204,7 @@ class Router:
 
     def _next_attempt(self, search: _Search, activation: int) -> AskEntity:
         last = search.last
-        left_s = None if search.deadline == inf else search.deadline - self.link.loop.time()
+        left_s = None if search.deadline == inf else search.deadline - self.connection.loop.time()
         token, number = (self._mark(left_s), 0) if last is None else (last.token, last.attempt + 1)
         search.last = AskEntity(
             search.name.type,
@@ -221,8 +225,8 @@ class Router:
     def _mark(self, timeout_s: float | None) -> bytes:
         """Return the key of a row that expires when a caller has given up."""
         seconds = _NO_TIMEOUT_MARK_S if timeout_s is None else timeout_s + _MARK_S
-        expires = keys.time(self.link.in_seconds(seconds))
-        return entity_layouts.MARKS + expires + keys.number(self.link.stamp())
+        expires = keys.time(self.connection.in_seconds(seconds))
+        return entity_layouts.MARKS + expires + keys.number(self.connection.new_row_version())
 
     async def _look_up(self, search: _Search) -> _Route | Reply:
         lookup = self._lookups.setdefault(search.name, asyncio.Event())
@@ -238,7 +242,7 @@ class Router:
         name, last = search.name, search.last
         marks = [] if last is None else [last.token if last.id is None else name.id_key(last.id)]
         ranges = [keys.only(name.head), keys.under(keys.LEASES), *map(keys.only, marks)]
-        snapshot = await self.link.read(ranges)
+        snapshot = await self.connection.read(ranges)
         heads, leases, *applied = snapshot.rows
         for used in (UsedId.of(row.value) for rows in applied for row in rows):
             if last is not None and used.digest == last.digest and used.reply is not None:
@@ -247,7 +251,11 @@ class Router:
         hosts = Hosts(Lease.of(row.value) for row in leases)
         self._check_hosts(search, hosts, head, snapshot.now)
         owner = hosts.by_engine.get(head.owner or "")
-        if owner is not None and not search.has_tried(head.activation) and not self._is_here(owner):
+        if (
+            owner is not None
+            and not search.has_tried(head.activation)
+            and not self._is_local(owner)
+        ):
             route = _Route(owner, head.activation)
         else:
             chosen = owner or self._choose(search, hosts.ranked(name, head.version), snapshot.now)
@@ -257,7 +265,7 @@ class Router:
             if chosen is None or reply.status != "ok":
                 return reply
             route = _Route(chosen, reply.activation)
-        if not self._is_here(route.host):
+        if not self._is_local(route.host):
             self._routes[name] = route
             if len(self._routes) > _REMEMBERED:
                 del self._routes[next(iter(self._routes))]
@@ -272,9 +280,9 @@ class Router:
             search.without_host_since = None
             return
         search.doing = "no running engine hosts it"
-        search.without_host_since = search.without_host_since or self.link.local_time()
-        waited_s = self.link.local_time() - search.without_host_since
-        if waited_s < max(search.patience_s, _EXPIRED_LEASE_S if able else 0):
+        search.without_host_since = search.without_host_since or self.connection.local_time()
+        waited_s = self.connection.local_time() - search.without_host_since
+        if waited_s < max(search.wait_limit_s, _EXPIRED_LEASE_S if able else 0):
             return
         if search.has_tried(head.activation):
             return  # its owner may only be frozen, and still apply the last attempt
@@ -290,18 +298,18 @@ class Router:
 
         def is_doubtful(host: HostInfo) -> bool:
             is_unreachable = host.address is None or host.engine in search.unreachable
-            return not self._is_here(host) and (is_unreachable or host.until <= now)
+            return not self._is_local(host) and (is_unreachable or host.until <= now)
 
         if sure := [host for host in ranked if not is_doubtful(host)]:
             return sure[0]
-        return self.link.rng.choice(ranked) if ranked else None
+        return self.connection.rng.choice(ranked) if ranked else None
 
-    def _is_here(self, host: HostInfo) -> bool:
+    def _is_local(self, host: HostInfo) -> bool:
         return self.host is not None and host.engine == self.host.id
 
     async def _call(self, search: _Search, host: HostInfo, request: Activate | AskEntity) -> Reply:
         """Send a request to a host. The response is "moved" if the host is gone or unreachable."""
-        if self.host is not None and self._is_here(host):
+        if self.host is not None and self._is_local(host):
             return await self.host.take(request, is_for_turn=_asking_entity() is not None)
         reason = "its owner has no `bind`: give that engine system=ActorSystem(bind=...)"
         if host.address is not None:
@@ -318,20 +326,20 @@ class Router:
         Otherwise it may be dead, and its entities will move.
         """
         search.doing = f"its host is unreachable: {reason}"
-        (row,) = await self.link.get([keys.lease(engine)])
+        (row,) = await self.connection.get([keys.lease(engine)])
         if row is None:
             return
         lease = Lease.of(row.value)
         # Half of the time between two renewals more, so that one in flight does not count.
-        patience_s = max(lease.lease_s * 0.375, search.patience_s)
-        if lease.until > search.unreachable.setdefault(engine, lease.until) + patience_s:
+        wait_limit_s = max(lease.lease_s * 0.375, search.wait_limit_s)
+        if lease.until > search.unreachable.setdefault(engine, lease.until) + wait_limit_s:
             raise NodeUnreachable(search.name, f"{reason}; that engine is running, so send() works")
 
     def _system(self) -> ActorSystem:
         system = self._engine._system_for_asks() or self._own_system
         if system is None:
             system = self._own_system = client_system()
-            task = self._system_task = self.link.loop.create_task(_keep_running(system))
+            task = self._system_task = self.connection.loop.create_task(_keep_running(system))
             weakref.finalize(self, _cancel_soon, task).atexit = False  # needs no shutdown
         return system
 
@@ -349,24 +357,29 @@ class Router:
         self, name: Name, message: object, message_id: str | None, *, job: str | None = None
     ) -> None:
         """See `EntityRef.send`."""
-        link, data = self.link, values.dump(message)
+        connection, data = self.connection, values.dump(message)
         used = UsedId(b"" if message_id is None else _digest_of(message), None, job)
         key = None if message_id is None else name.id_key(message_id)
         self._sends.note(name)
-        async with link.time_limit(message_id) if job is None else nullcontext():
+        async with connection.time_limit(message_id) if job is None else nullcontext():
             while True:
-                snapshot = await link.read([] if key is None else [keys.only(key)])
+                snapshot = await connection.read([] if key is None else [keys.only(key)])
                 if key is not None and snapshot.rows[0]:
                     if UsedId.of(snapshot.rows[0][0].value).digest != used.digest:
                         raise reused(message_id or "")
                     break
-                stamp, stored = link.stamp(), Stored(data, link.ordered(snapshot.now))
-                rows = entity_layouts.delivery(name, stored, keys.number(stamp))
+                row_version, stored = (
+                    connection.new_row_version(),
+                    Stored(data, connection.ordered(snapshot.now)),
+                )
+                rows = entity_layouts.delivery(name, stored, keys.number(row_version))
                 if key is not None:
-                    expires_at = link.in_seconds(self._engine._retention_s)
+                    expires_at = connection.in_seconds(self._engine._retention_s)
                     rows.append(entity_layouts.id_rows(key, used, expires_at)[1])
                 guard = key or self._mark(3600.0)
-                is_stored = await link.write(Write(guard, ABSENT, stamp, used.packed(), rows))
+                is_stored = await connection.write(
+                    Write(guard, ABSENT, row_version, used.packed(), rows)
+                )
                 if is_stored or key is None:
                     break
         self._sends.note(name)
@@ -381,8 +394,8 @@ class Router:
                 prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), _HISTORY_PAGE
             )
             last = keys.under(prefix, 1)._replace(reverse=True)
-            async with self.link.time_limit():
-                rows, ends = (await self.link.read([page, last])).rows
+            async with self.connection.time_limit():
+                rows, ends = (await self.connection.read([page, last])).rows
             if not rows:
                 return
             newest = newest or int.from_bytes(ends[0].key[len(prefix) :])

@@ -110,7 +110,7 @@ class Turns:
         if getattr(type(instance), hook) is getattr(Entity, hook):
             return
         before = self._kind.dump(instance.state, self._unknown)
-        effects = self._begin(None)
+        effects = self._start_turn(None)
         try:
             if isawaitable(result := getattr(instance, hook)(**resources)):
                 await result
@@ -131,7 +131,7 @@ class Turns:
         """Run the handler on the message that `load` returns. The entity is started."""
         instance = self._instance
         assert instance is not None
-        effects = self._begin(instance)
+        effects = self._start_turn(instance)
         try:
             message = load()
             allow_reply(message.__class__)
@@ -146,9 +146,9 @@ class Turns:
         finally:
             current_turn.set(None)
 
-    def _begin(self, instance: Entity[Any] | None) -> Effects:
+    def _start_turn(self, instance: Entity[Any] | None) -> Effects:
         host = self._host
-        effects = Effects(self._name, host.link.rng, host.name_of_flow)
+        effects = Effects(self._name, host.connection.rng, host.name_of_flow)
         current_turn.set(effects)
         current_engine.set(host.owner)
         if instance is not None:
@@ -165,7 +165,9 @@ class Turns:
     ) -> Outcome:
         current_turn.set(effects)
         current_engine.set(self._host.owner)
-        warning = self._host.link.loop.call_later(_SLOW_TURN_S, self._warn_of_slow_turn, handled)
+        warning = self._host.connection.loop.call_later(
+            _SLOW_TURN_S, self._warn_of_slow_turn, handled
+        )
         try:
             # A plain `def`, such as that of a decorator, may have returned the coroutine.
             if not self.is_async and iscoroutine(reply) and not await self._durable():

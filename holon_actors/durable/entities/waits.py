@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import TypeVar
 
-from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 from holon_actors.durable.entities.messages import MOVED, Reply
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.rows import keys
@@ -25,9 +25,11 @@ _LEASE_CHECK_S = 2 * POLL_S
 class Deadlines:
     """The deadlines of the asks that wait for an activation on this event loop."""
 
-    def __init__(self, link: StoreLink) -> None:
-        self._loop = link.loop
-        self._context = link._context  # not that of a caller; in a simulation it selects the clock
+    def __init__(self, connection: StoreConnection) -> None:
+        self._loop = connection.loop
+        self._context = (
+            connection._context
+        )  # not that of a caller; in a simulation it selects the clock
         self._waiting: dict[asyncio.Future[Reply], float] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
@@ -80,18 +82,18 @@ class ClosingWaits:
         """Wait for `closed`. If entities wait for each other, it returns False early in one of them
         that is in its `stopped` hook.
         """
-        given_up: asyncio.Future[None] = closed.get_loop().create_future()
+        abandoned: asyncio.Future[None] = closed.get_loop().create_future()
         own = self._waits.setdefault(asking, {})
-        own[given_up] = asked
+        own[abandoned] = asked
         try:
             for entity, wait in self._cycle(asking):
                 if is_stopping(entity):
                     wait.set_result(None)
                     break
-            await asyncio.wait([closed, given_up], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([closed, abandoned], return_when=asyncio.FIRST_COMPLETED)
             return closed.done()
         finally:
-            del own[given_up]
+            del own[abandoned]
             if not own:
                 del self._waits[asking]
 
@@ -116,8 +118,8 @@ class RemoteCalls:
     of its lease shows that no response will come.
     """
 
-    def __init__(self, link: StoreLink) -> None:
-        self._link = link
+    def __init__(self, connection: StoreConnection) -> None:
+        self._connection = connection
         self._calls: dict[asyncio.Timeout, str] = {}  # with the engine that is called
         self._check: asyncio.TimerHandle | asyncio.Task[None] | None = None
 
@@ -141,16 +143,18 @@ class RemoteCalls:
                 self._check = None
 
     def _check_later(self) -> None:
-        self._check = self._link.loop.call_later(_LEASE_CHECK_S, self._start_check)
+        self._check = self._connection.loop.call_later(_LEASE_CHECK_S, self._start_check)
 
     def _start_check(self) -> None:
-        self._check = self._link.loop.create_task(self._check_leases())
+        self._check = self._connection.loop.create_task(self._check_leases())
 
     async def _check_leases(self) -> None:
         earlier = dict(self._calls)  # the host of a later call may be newer than the read
-        (rows,) = (await self._link.read([keys.under(keys.LEASES)], patient=True)).rows
+        (rows,) = (
+            await self._connection.read([keys.under(keys.LEASES)], retry_config_errors=True)
+        ).rows
         alive = Hosts(Lease.of(row.value) for row in rows).by_engine
         for limit, engine in earlier.items():
             if engine not in alive and limit in self._calls and limit.when() is None:
-                limit.reschedule(self._link.loop.time())
+                limit.reschedule(self._connection.loop.time())
         self._check_later()

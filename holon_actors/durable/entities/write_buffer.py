@@ -19,28 +19,28 @@ from holon_actors.durable.rows.entity_layouts import (
 from holon_actors.durable.rows.layouts import pack
 from holon_actors.storage.store import ABSENT, Write
 
-__all__ = ["Ledger"]
+__all__ = ["WriteBuffer"]
 
 # Between the five attempts of a stored message or a reminder: five minutes in all.
 RETRY_DELAYS_S = (5.0, 25.0, 90.0, 180.0)
 _INLINE_MAX = 1_024  # bytes; a larger state is not read by callers who look for the owner
 
 
-class Ledger:
-    """An entity as it will be once all turns so far are committed. `new_stamp` returns random
+class WriteBuffer:
+    """An entity as it will be once all turns so far are committed. `new_row_version` returns random
     numbers.
     """
 
     def __init__(
         self,
         head: EntityHead,
-        stamp: int,
+        row_version: int,
         reminders: Iterable[Reminder],
-        new_stamp: Callable[[], int],
+        new_row_version: Callable[[], int],
     ) -> None:
         self.head = head
         self.name = Name(head.type, head.key)
-        self.stamp = stamp  # of the head row after the last write
+        self.row_version = row_version  # of the head row after the last write
         self.reminders = {each.name: each for each in reminders}
         self._times: list[tuple[float, int, Reminder]] = []  # a heap, with outdated entries
         self._time_count = 0
@@ -49,10 +49,10 @@ class Ledger:
         self.has_work_for_hosts = False  # a write has had messages or jobs
         self.submitted: list[bytes] = []  # the outbox rows of the last turn that had effects
         self._key = self.name.head
-        self._new_stamp = new_stamp
+        self._new_row_version = new_row_version
         self._rows: dict[bytes, bytes | None] = {}
         self._clears_history = False
-        self._indexed = {} if stamp == ABSENT else self._index_rows()
+        self._indexed = {} if row_version == ABSENT else self._index_rows()
 
     def put(self, key: bytes, value: bytes | None) -> None:
         """Put a row, or delete it if `value` is None."""
@@ -61,7 +61,7 @@ class Ledger:
 
     def own(self, engine: str | None) -> None:
         """Give the entity to an engine, as a new activation, or release it."""
-        self.head.owner, self.head.activation = engine, self._new_stamp() if engine else 0
+        self.head.owner, self.head.activation = engine, self._new_row_version() if engine else 0
         self.is_changed = True
 
     # --- turns ---
@@ -121,7 +121,7 @@ class Ledger:
             self.put(key, value)
 
     def _unique(self) -> bytes:
-        return keys.number(self._new_stamp())
+        return keys.number(self._new_row_version())
 
     # --- stored messages and reminders ---
 
@@ -164,7 +164,7 @@ class Ledger:
             self.head.failure = None
             # The messages that have waited behind it need a signal again.
             self.put(
-                entity_layouts.inbox_signals(self.name.type) + self._unique(), pack(self.name.key)
+                entity_layouts.inbox_markers(self.name.type) + self._unique(), pack(self.name.key)
             )
 
     def consume(self, key: bytes, reminder: Reminder | None, now: float) -> None:
@@ -182,7 +182,7 @@ class Ledger:
             )
         if had_failed:  # its signals are gone, and later messages may not all be handled now
             self.put(
-                entity_layouts.inbox_signals(self.name.type) + self._unique(), pack(self.name.key)
+                entity_layouts.inbox_markers(self.name.type) + self._unique(), pack(self.name.key)
             )
         if had_failed or reminder is not None:
             self._plan_wake()
@@ -215,7 +215,7 @@ class Ledger:
         if head.wake_at is not None:
             # A little later, so that the rounding of the key cannot make it early.
             due = keys.time(max(head.wake_at, 0) + 2e-6)
-            rows[entity_layouts.signals(head.type) + due + keys.text(head.key)] = pack(head.key)
+            rows[entity_layouts.timers(head.type) + due + keys.text(head.key)] = pack(head.key)
         elif head.owner is not None and head.is_empty:
             key = self.name.under(entity_layouts.EMPTY_HEADS + keys.text(head.owner))
             rows[key] = pack(*self.name)
@@ -230,8 +230,8 @@ class Ledger:
             rows.update({key: value for key, value in self._indexed.items() if key not in before})
         clears = [keys.under(self.name.history)[:2]] if self._clears_history else []
         self.is_changed = self._clears_history = False
-        expected, self.stamp = self.stamp, self._new_stamp()
+        expected, self.row_version = self.row_version, self._new_row_version()
         value = None if head.owner is None and head.is_empty else head.packed()
         puts = [(key, value) for key, value in rows.items() if value is not None]
         deletes = [key for key, value in rows.items() if value is None]
-        return Write(self._key, expected, self.stamp, value, puts, deletes, clears)
+        return Write(self._key, expected, self.row_version, value, puts, deletes, clears)

@@ -12,7 +12,7 @@ from holon_actors.durable.rows.layouts import Head, unpack
 from holon_actors.storage.store import Range
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import Host
+    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = [
     "ChangedJobs",
@@ -27,35 +27,37 @@ class ChangedJobs:
     those that match. So neither a rollback nor a rolling deploy needs a manual step.
     """
 
-    def __init__(self, host: Host) -> None:
-        self._host = host
+    def __init__(self, runner: JobRunner) -> None:
+        self._runner = runner
         self._since = 0.0
         self._versions: set[tuple[object, ...]] = set()  # of the flows of all engines
         self._mismatches: dict[tuple[object, ...], float] = {}  # with the time of each
 
     def note_mismatch(self, head: Head) -> None:
         """Note that a job does not match the code of this engine."""
-        self._mismatches[self._mark(head)] = self._host.link.now()
+        self._mismatches[self._mark(head)] = self._runner.connection.now()
 
     def _mark(self, head: Head) -> tuple[object, ...]:
-        host = self._host
-        return head.nonce, head.steps_done, host.registry.flow_of(head, host.leases.peers)
+        runner = self._runner
+        return head.nonce, head.steps_done, runner.registry.flow_of(head, runner.leases.peers)
 
     async def retry(self) -> float | Idle:
         """Try the jobs that have paused since the last call. Returns the seconds until the next."""
-        host, link = self._host, self._host.link
-        versions = {tuple(each) for lease in host.leases.peers.leases for each in lease.flows}
+        runner, connection = self._runner, self._runner.connection
+        versions = {tuple(each) for lease in runner.leases.peers.leases for each in lease.flows}
         if versions != self._versions:  # older jobs may now be for this engine
             self._versions, self._since = versions, 0.0
-        since, now, is_complete = self._since, link.now(), True
-        prefixes = [keys.changed(name) for name in host.registry.names(host.leases.peers)]
+        since, now, is_complete = self._since, connection.now(), True
+        prefixes = [keys.changed(name) for name in runner.registry.names(runner.leases.peers)]
         ranges = [Range(each + keys.time(since), keys.after(each)) for each in prefixes]
-        firsts = await link.read([each._replace(limit=1) for each in ranges], patient=True)
+        firsts = await connection.read(
+            [each._replace(limit=1) for each in ranges], retry_config_errors=True
+        )
         for wanted in (each for each, rows in zip(ranges, firsts.rows, strict=True) if rows):
-            async for rows in link.scan(wanted, 100, patient=True):
+            async for rows in connection.scan(wanted, 100, retry_config_errors=True):
                 heads = [keys.head(unpack(row.value)[0]) for row in rows]
-                for row in await link.get(heads, patient=True):
-                    if (job := host.unreadable.job_of(row)) is not None:
+                for row in await connection.get(heads, retry_config_errors=True):
+                    if (job := runner.unreadable.job_of(row)) is not None:
                         is_complete &= await self._try(job)
         if is_complete:
             self._since = now - _LATE_S
@@ -66,18 +68,20 @@ class ChangedJobs:
 
     async def _try(self, job: JobRows) -> bool:
         """Continue a job if it matches. Returns False if it has to be tried again."""
-        host, head = self._host, job.head
-        flow = host.registry.flow_of(head, host.leases.peers)
+        runner, head = self._runner, job.head
+        flow = runner.registry.flow_of(head, runner.leases.peers)
         is_changed = head.pause_reason == "flow-changed"
         if flow is None or not is_changed or self._mark(head) in self._mismatches:
             return True
-        if not host.takes_jobs:
+        if not runner.takes_jobs:
             return False
-        pause = await check_job(host.link, host.engine, flow, head, host.context, patient=True)
+        pause = await check_job(
+            runner.connection, runner.engine, flow, head, runner.context, retry_config_errors=True
+        )
         if pause is not None:
             self.note_mismatch(head)
-        elif (claimed := host.claim(job)) is None:
+        elif (claimed := runner.claim(job)) is None:
             return False
         elif await claimed:
-            host.report.continued(head)
+            runner.report.continued(head)
         return True

@@ -12,10 +12,10 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.client.records import read_records
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import dump_error
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.matching import Pause, Start
-from holon_actors.durable.replay.program import Ended, Program, pause_for
+from holon_actors.durable.replay.program import Finished, Program, pause_for
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, JobInput, Record
 from holon_actors.flows import Flow, FlowInputError, active_probe
@@ -27,13 +27,13 @@ __all__ = ["check_job"]
 
 
 async def check_job(
-    link: StoreLink,
+    connection: StoreConnection,
     engine: Engine,
     flow: Flow[Any, Any],
     head: Head,
     context: Context,
     *,
-    patient: bool = False,
+    retry_config_errors: bool = False,
 ) -> Pause | None:
     """Return why a job would pause on this flow, or None. It writes nothing, and runs only the pure
     steps that the code needs to catch up with the records. A job that is running meanwhile is
@@ -41,11 +41,11 @@ async def check_job(
     """
     while True:
         wanted = [keys.head(head.id), keys.job_input(head.id)]
-        before, given = await link.get(wanted, patient=patient)
-        records = await read_records(link, head.id, patient=patient)
+        before, given = await connection.get(wanted, retry_config_errors=retry_config_errors)
+        records = await read_records(connection, head.id, retry_config_errors=retry_config_errors)
         if given is None or _are_one_snapshot(records):
             break
-        if (await link.get(wanted[:1], patient=patient))[0] == before:
+        if (await connection.get(wanted[:1], retry_config_errors=retry_config_errors))[0] == before:
             break
     if given is None:
         return None
@@ -73,7 +73,7 @@ class _DryRun:
             event = program.advance()
             if isinstance(event, Pause):
                 return event
-            if isinstance(event, Ended):
+            if isinstance(event, Finished):
                 return self._pause_for_input(event.error)
             if isinstance(event, Start):
                 if program.replay.is_complete:

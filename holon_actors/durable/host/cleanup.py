@@ -6,7 +6,7 @@ import asyncio
 
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import unpack
 from holon_actors.storage.store import Write
@@ -17,19 +17,23 @@ _EXPIRED = 200  # in one batch
 _EVERY_S = 1.0
 
 
-async def delete_expired(link: StoreLink, unreadable: Unreadable) -> float | Idle:
+async def delete_expired(connection: StoreConnection, unreadable: Unreadable) -> float | Idle:
     """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
-    snapshot = await link.read([keys.until(keys.EXPIRIES, link.now(), _EXPIRED)], patient=True)
+    snapshot = await connection.read(
+        [keys.until(keys.EXPIRIES, connection.now(), _EXPIRED)], retry_config_errors=True
+    )
     (rows,), at = snapshot.rows, len(keys.EXPIRIES) + 8
     writes = [
-        Write(row.key, row.stamp, link.stamp(), None, deletes=[row.key[at + 1 :]])
+        Write(row.key, row.stamp, connection.new_row_version(), None, deletes=[row.key[at + 1 :]])
         for row in rows
         if row.key[at : at + 1] == b"r"
     ]
     jobs = [keys.head(unpack(row.value)[0]) for row in rows if row.key[at : at + 1] == b"j"]
-    for row in await link.get(jobs, patient=True):
+    for row in await connection.get(jobs, retry_config_errors=True):
         job = unreadable.job_of(row)
         if job and job.head.expires_at is not None and job.head.expires_at <= snapshot.now + 1e-5:
-            writes.append(job.deletion(link.stamp()))
-    applied = await asyncio.gather(*(link.write(write, patient=True) for write in writes))
+            writes.append(job.deletion(connection.new_row_version()))
+    applied = await asyncio.gather(
+        *(connection.write(write, retry_config_errors=True) for write in writes)
+    )
     return 0.0 if len(rows) == _EXPIRED and any(applied) else Idle(_EVERY_S, timers=[keys.EXPIRIES])

@@ -22,7 +22,7 @@ from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.replay.calls import Call, Permit
 from holon_actors.durable.replay.matching import Pause, Start
-from holon_actors.durable.replay.program import Ended, Program, pause_for
+from holon_actors.durable.replay.program import Finished, Program, pause_for
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import JobInput, Outcome, Record
@@ -31,7 +31,7 @@ from holon_actors.jobs import JobStatus
 from holon_actors.runtime.errors import ExecutionCancelled
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import Host
+    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["JobRun"]
 
@@ -44,10 +44,10 @@ _log = logging.getLogger("holon_actors.durable")
 class JobRun:
     """One job in the memory of its owner."""
 
-    def __init__(self, host: Host, rows: JobRows, flow: Flow[Any, Any]) -> None:
-        self.host = host
+    def __init__(self, runner: JobRunner, rows: JobRows, flow: Flow[Any, Any]) -> None:
+        self.runner = runner
         self.head = rows.head
-        self.journal = Journal(host.link, rows, self._written)
+        self.journal = Journal(runner.connection, rows, self._written)
         self.operations = Operations(self)
         self.permits: dict[Permit, None] = {}  # of compositions
         self.new_steps = 0  # whose tasks have not run yet
@@ -57,7 +57,7 @@ class JobRun:
         self._is_scheduled = False
         self._is_gone = False
         # The inbox: the signals that announce new rows, and the read that is in flight.
-        self._signals: dict[bytes, None] = {}
+        self._markers: dict[bytes, None] = {}
         self._must_read = False
         self._is_unread = False  # it may have rows from before this run
         self._reading: asyncio.Task[None] | None = None
@@ -67,12 +67,12 @@ class JobRun:
         self._is_stopping = False  # steps and children were told to stop
         self._is_released = False  # the engine shuts down, or needs the memory
         # Why the code was closed, and whether the last write has been made.
-        self._end: Pause | Ended | Literal["released"] | None = None
+        self._end: Pause | Finished | Literal["released"] | None = None
         self._is_closed = False
         self._outcome: Outcome | None = None
 
     @property
-    def is_ending(self) -> bool:
+    def is_closing(self) -> bool:
         """True once the job's code will not run again in this engine."""
         return self._end is not None or self._is_gone
 
@@ -80,27 +80,27 @@ class JobRun:
 
     async def load(self) -> None:
         """Commit the claim, read the job's rows, and begin."""
-        link, job_id = self.host.link, self.head.id
+        connection, job_id = self.runner.connection, self.head.id
         is_claimed = self.journal.durable()
         self.journal.flush()
         if not await is_claimed:
             return
         try:
-            (given,) = await link.get([keys.job_input(job_id)], patient=True)
-            records = await read_records(link, job_id, patient=True)
+            (given,) = await connection.get([keys.job_input(job_id)], retry_config_errors=True)
+            records = await read_records(connection, job_id, retry_config_errors=True)
             assert given is not None or self._is_gone
             if given is not None:
                 self._is_unread = True
-                self.begin(JobInput.of(given.value), records)
+                self.start(JobInput.of(given.value), records)
         except Exception as error:  # noqa: BLE001  # a damaged row must not stop other jobs
             self.pause(Pause("codec", None, f"its rows cannot be read: {error}"))
 
-    def begin(self, given: JobInput, records: list[Record]) -> None:
+    def start(self, given: JobInput, records: list[Record]) -> None:
         """Start the job's code."""
-        if self.is_ending:
+        if self.is_closing:
             return
         self.journal.note_interruptions(records)
-        self._program = Program(self._flow, self.head, given, records, self.host.context)
+        self._program = Program(self._flow, self.head, given, records, self.runner.context)
         self.journal.replay = self._program.replay
         self.wake()
 
@@ -110,22 +110,22 @@ class JobRun:
         """Have `_advance` called soon."""
         if not self._is_scheduled and not self._is_gone:
             self._is_scheduled = True
-            self.host.link.loop.call_soon(self._on_wake, context=self.host.context)
+            self.runner.connection.loop.call_soon(self._on_wake, context=self.runner.context)
 
     def _on_wake(self) -> None:
-        if self.host.time_slice.is_over() and not self.is_ending:
-            self.host.spawn(self._advance_later())
+        if self.runner.time_slice.is_over() and not self.is_closing:
+            self.runner.spawn(self._advance_later())
         else:
             self._advance()
 
     async def _advance_later(self) -> None:
-        await self.host.time_slice.wait()
+        await self.runner.time_slice.wait()
         self._advance()
 
-    def signal(self, key: bytes) -> None:
+    def note_inbox_marker(self, key: bytes) -> None:
         """Note a signal that the job's inbox has a new row. The job deletes it after its read."""
-        if key not in self._signals and not self.is_ending:
-            self._signals[key] = None
+        if key not in self._markers and not self.is_closing:
+            self._markers[key] = None
             self._must_read = True
             self.wake()
 
@@ -134,9 +134,9 @@ class JobRun:
         self.new_steps -= 1
         self.wake()
 
-    def step_ended(self, step: StepRun) -> None:
+    def step_finished(self, step: StepRun) -> None:
         """Take the end of a step's attempt."""
-        self.operations.step_ended(step)
+        self.operations.step_finished(step)
         self.wake()
 
     def pause(self, pause: Pause) -> None:
@@ -158,10 +158,12 @@ class JobRun:
         self._end = self._end or "released"
         for step in self.operations.steps.values():
             step.stop()
-        self.operations.ending.clear()
-        self.host.link.loop.call_soon(self._give_up_steps, context=self.host.context)
+        self.operations.stopping.clear()
+        self.runner.connection.loop.call_soon(
+            self._close_without_steps, context=self.runner.context
+        )
 
-    def _give_up_steps(self) -> None:
+    def _close_without_steps(self) -> None:
         if not self._is_gone:
             self.close_code()
             self._close_rows()
@@ -183,19 +185,19 @@ class JobRun:
         for handle in (self._timer, self._reading):
             if handle is not None:
                 handle.cancel()
-        self._give_back_permits()
-        self.host.remove(self)
+        self._free_permits()
+        self.runner.remove(self)
 
-    def _written(self, has_signalled: bool) -> None:
-        if has_signalled:
-            self.host.poll_soon()
+    def _written(self, has_sent_message: bool) -> None:
+        if has_sent_message:
+            self.runner.poll_soon()
         if self.journal.is_fenced:
             if self._program is not None and not self._is_closed and not self._is_gone:
                 _log.warning("job %r was taken over by another engine", self.head.id)
             self.drop()
         elif self._is_closed and self.journal.is_idle:
             self.drop()
-            self.host.left(self.head, self._outcome)
+            self.runner.job_unloaded(self.head, self._outcome)
         elif self._is_closed:
             self.journal.flush()
         elif self.journal.rows.needs_write:
@@ -209,9 +211,9 @@ class JobRun:
             return
         try:
             if self._end is None and self._program is not None:
-                self._move_on(self._program)
+                self._run_code(self._program)
             if self._end is not None:
-                self._wind_up()
+                self._close()
         except Exception:  # noqa: BLE001  # it must not stop other jobs
             _log.exception("job %r is given up after an internal error", self.head.id)
             self.drop()  # its row of ownership has it recovered
@@ -219,8 +221,8 @@ class JobRun:
         if not self.new_steps:  # else their starts can share the commit
             self.journal.flush()
 
-    def _move_on(self, program: Program) -> None:
-        operations, is_over = self.operations, self.host.time_slice.is_over
+    def _run_code(self, program: Program) -> None:
+        operations, is_over = self.operations, self.runner.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
             event = program.advance(is_over)
             self._take_changes(program)
@@ -233,7 +235,7 @@ class JobRun:
             elif event is not None:
                 self._end = self._end or event
             elif not self._make_progress(program):
-                self._rest()
+                self._wait()
                 return
             if self._end is not None:
                 return
@@ -249,7 +251,7 @@ class JobRun:
             self.journal.save(record)
         for permit in program.unused:
             permit.has_ended = True
-            permit.give_back()
+            permit.free_slot()
             self.permits.pop(permit, None)
         program.withdrawn, program.replay.exempted, program.unused = [], [], []
 
@@ -278,13 +280,13 @@ class JobRun:
     def _take_next(self, program: Program) -> bool:
         """Act on the earliest thing that the last read has shown."""
         head, waits = self.head, self.operations.waits
-        happened = waits.peek()
+        result = waits.peek()
         deadline = None if head.stopping else head.deadline
-        if deadline is not None and deadline <= min(waits.read_at, (happened or [deadline])[0]):
+        if deadline is not None and deadline <= min(waits.read_at, (result or [deadline])[0]):
             head.stopping = "timeout"
-        elif happened is None or (happened.call is None and not program.replay.is_complete):
+        elif result is None or (result.call is None and not program.replay.is_complete):
             return False
-        elif (call := self.operations.record(happened)) is not None:
+        elif (call := self.operations.record(result)) is not None:
             self._deliver(program, call)
         return True
 
@@ -310,8 +312,8 @@ class JobRun:
                 self.journal.rows.cancel_child(call.record)
         if self._is_unread or self._must_read or waits.needs_read:
             self._read_soon()
-        while self._reading is None and (happened := waits.peek(only_children=True)):
-            operations.record_stopped_child(happened)
+        while self._reading is None and (result := waits.peek(only_children=True)):
+            operations.record_stopped_child(result)
         if waits.children or any(not call.has_lost for call in operations.steps):
             if waits.needs_read:
                 self._read_soon()
@@ -319,13 +321,13 @@ class JobRun:
         program.stop(self.journal.stop())
         return True
 
-    def _rest(self) -> None:
+    def _wait(self) -> None:
         """Wait for the next thing to happen, in memory or not."""
         operations, waits, head = self.operations, self.operations.waits, self.head
         is_busy = bool(operations.creating) or any(not c.has_lost for c in operations.steps)
         is_waiting = not (is_busy or operations.pending or operations.results)
         head.status = "waiting" if is_waiting else "running"
-        now = self.host.link.local_time()
+        now = self.runner.connection.local_time()
         self._waiting_since = (self._waiting_since or now) if is_waiting else None
         times = (
             None if self._is_stopping_now else waits.due,
@@ -334,7 +336,7 @@ class JobRun:
         due = min((at for at in times if at is not None), default=None)
         is_settled = is_waiting and self._reading is None and not operations.steps
         if is_waiting:
-            self._give_back_permits()
+            self._free_permits()
         if (self._is_released and not is_busy and (self._reading is None or not is_waiting)) or (
             is_settled and self._has_waited_enough(due, now)
         ):
@@ -343,7 +345,7 @@ class JobRun:
             self._set_timer(due)
         is_blocked = bool(operations.steps) and not self.needing_slots and not self.new_steps
         load = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
-        self.host.account(self, load, is_blocked=is_blocked, is_waiting=is_waiting)
+        self.runner.account(self, load, is_blocked=is_blocked, is_waiting=is_waiting)
 
     @property
     def _is_stopping_now(self) -> bool:
@@ -351,14 +353,14 @@ class JobRun:
 
     def _has_waited_enough(self, due: float | None, now: float) -> bool:
         assert self._waiting_since is not None
-        is_far = due is not None and due > self.host.link.now() + LINGER_S
+        is_far = due is not None and due > self.runner.connection.now() + LINGER_S
         is_long = now - self._waiting_since >= LINGER_S
         return is_long or (is_far and self.operations.waits.has_only_timers)
 
     def _set_timer(self, due: float | None) -> None:
         """Read the store when a timer is due, so that its clock decides, or end a long wait."""
-        link = self.host.link
-        if self._waiting_since is not None and (due is None or due > link.now() + LINGER_S):
+        connection = self.runner.connection
+        if self._waiting_since is not None and (due is None or due > connection.now() + LINGER_S):
             due = -self._waiting_since  # stands for the end of this wait in memory
         if self._timer is not None and due == self._timer_due:
             return
@@ -366,8 +368,10 @@ class JobRun:
             self._timer.cancel()
         self._timer, self._timer_due = None, due
         if due is not None and self._reading is None:
-            delay_s = LINGER_S if due <= 0 else min(max(due - link.now(), 0) + 1e-3, 3600.0)
-            self._timer = link.loop.call_later(delay_s, self._on_timer, context=self.host.context)
+            delay_s = LINGER_S if due <= 0 else min(max(due - connection.now(), 0) + 1e-3, 3600.0)
+            self._timer = connection.loop.call_later(
+                delay_s, self._on_timer, context=self.runner.context
+            )
 
     def _on_timer(self) -> None:
         self._timer, self._must_read = None, True
@@ -375,35 +379,35 @@ class JobRun:
 
     def _read_soon(self) -> None:
         if self._reading is None:
-            self._reading = self.host.spawn(self._read())
+            self._reading = self.runner.spawn(self._read())
 
     async def _read(self) -> None:
         waits, head = self.operations.waits, self.head
         if not await self.journal.durable():  # so that it does not find what was taken already
             return
-        self._must_read, signals = False, list(self._signals)
+        self._must_read, markers = False, list(self._markers)
         names, ranges = waits.plan_read()
-        waits.take_read(names, await self.host.link.read(ranges, patient=True))
+        waits.take_read(names, await self.runner.connection.read(ranges, retry_config_errors=True))
         self._reading, self._is_unread = None, False
-        if self.is_ending:
+        if self.is_closing:
             return
         if waits.is_cancelled and not head.stopping:
             head.stopping = "cancelled"
-        for key in signals:
-            del self._signals[key]
+        for key in markers:
+            del self._markers[key]
             self.journal.rows.put(key, None)
         self.wake()
 
     # --- ending ---
 
-    def _wind_up(self) -> None:
+    def _close(self) -> None:
         """Close the code, and make the last write when the steps in flight have ended."""
         operations = self.operations
         self.close_code()
         for call, step in operations.steps.items():
-            is_unwanted = isinstance(self._end, Ended) and not call.subject.at_most_once
+            is_unwanted = isinstance(self._end, Finished) and not call.subject.at_most_once
             (step.stop if is_unwanted and step.can_be_cancelled else step.hold_back)()
-        self.host.account(self, self.needing_slots, is_blocked=False, is_waiting=False)
+        self.runner.account(self, self.needing_slots, is_blocked=False, is_waiting=False)
         if not operations.creating and all(call.has_lost for call in operations.steps):
             self._close_rows()
 
@@ -413,24 +417,24 @@ class JobRun:
         if self._program is not None:
             self._program.close()
 
-    def _give_back_permits(self) -> None:
+    def _free_permits(self) -> None:
         for permit in self.permits:
-            permit.give_back()
+            permit.free_slot()
         self.permits.clear()
 
     def _close_rows(self) -> None:
         if self._is_closed:
             return
         self._is_closed = True
-        rows, end, now = self.journal.rows, self._end, self.host.link.now()
-        records, retention_s = self.journal.replay.records.values(), self.host.retention_s
+        rows, end, now = self.journal.rows, self._end, self.runner.connection.now()
+        records, retention_s = self.journal.replay.records.values(), self.runner.retention_s
         if end == "released":
             self._release_rows(now)
         elif self.head.stopping:
             self._outcome = rows.finish_stopped(records, now, retention_s)
-            self._name_step(end.cause if isinstance(end, Ended) else None)
-            self.host.report.stopped(self.head, end)
-        elif isinstance(end, Ended):
+            self._name_step(end.cause if isinstance(end, Finished) else None)
+            self.runner.report.stopped(self.head, end)
+        elif isinstance(end, Finished):
             self._finish(end, now)
         else:
             assert isinstance(end, Pause)
@@ -441,14 +445,14 @@ class JobRun:
         operations, waits = self.operations, self.operations.waits
         is_behind = self._is_unread or self._must_read or self._reading is not None
         has_work = bool(operations.pending or operations.results or waits.needs_read)
-        if self.host.is_draining:  # the next owner learns the flows of such children by a replay
-            has_work |= any(not self.host.leases.peers.has(call.name) for call in waits.children)
+        if self.runner.is_draining:  # the next owner learns the flows of such children by a replay
+            has_work |= any(not self.runner.leases.peers.has(call.name) for call in waits.children)
         if self.head.status != "waiting" or is_behind or has_work or waits.peek() is not None:
             self.journal.rows.enqueue(now)
         else:
             self.journal.rows.evict(waits.due)
 
-    def _finish(self, end: Ended, now: float) -> None:
+    def _finish(self, end: Finished, now: float) -> None:
         rows, error = self.journal.rows, end.error
         if isinstance(error, asyncio.CancelledError):
             error = ExecutionCancelled(self.head.flow)
@@ -459,11 +463,11 @@ class JobRun:
             return
         rows.cancel_unfinished(self.journal.replay.records.values(), now)
         status: JobStatus = "done" if error is None else "failed"
-        self._outcome = rows.finish(status, data, now, self.host.retention_s)
+        self._outcome = rows.finish(status, data, now, self.runner.retention_s)
         self._name_step(end.cause)
         value = ... if self._program is None else self._program.input
         records = self.journal.replay.records.values()
-        count_job(self.host.engine, self.head, records, error, now, value)
+        count_job(self.runner.engine, self.head, records, error, now, value)
 
     def _pause_rows(self, pause: Pause, now: float) -> None:
         self.journal.note_interruptions(list(self.journal.replay.records.values()))

@@ -17,8 +17,8 @@ from holon_actors.durable.claiming.polling import Poller
 from holon_actors.durable.claiming.unknown_children import UnknownChildren
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.connection.periodic_tasks import Duty
-from holon_actors.durable.connection.store_connection import POLL_S, StoreLink
+from holon_actors.durable.connection.periodic_tasks import PeriodicTask
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 from holon_actors.durable.host.changed_jobs import ChangedJobs
 from holon_actors.durable.host.cleanup import delete_expired
 from holon_actors.durable.host.job_run import JobRun
@@ -34,7 +34,7 @@ from holon_actors.durable.rows.layouts import Head, Outcome
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 
-__all__ = ["Host"]
+__all__ = ["JobRunner"]
 
 _WAITING_MAX = 2_000  # jobs in memory; those that have waited longest leave first
 _LAST_WRITES_S = 5.0  # for which a shutdown waits for the store
@@ -42,12 +42,12 @@ _LAST_WRITES_S = 5.0  # for which a shutdown waits for the store
 _log = logging.getLogger("holon_actors.durable")
 
 
-class Host:
+class JobRunner:
     """Runs the jobs of one engine. Steps run on `engine`, and all else in `context`."""
 
     def __init__(
         self,
-        link: StoreLink,
+        connection: StoreConnection,
         registry: Registry,
         engine: Engine,
         context: Context,
@@ -56,30 +56,35 @@ class Host:
         lease_s: float,
         retention_s: float,
     ) -> None:
-        self.id = f"{link.rng.getrandbits(48):012x}"
-        self.link, self.registry, self.engine, self.context = link, registry, engine, context
+        self.id = f"{connection.rng.getrandbits(48):012x}"
+        self.connection, self.registry, self.engine, self.context = (
+            connection,
+            registry,
+            engine,
+            context,
+        )
         self.retention_s = retention_s
         self.runs: dict[str, JobRun] = {}
-        self.offers: dict[str, Any] = {}  # see `Lease.offers`
+        self.capabilities: dict[str, Any] = {}  # see `Lease.capabilities`
         self.has_backlog = False  # the queue has jobs for this engine
         self.is_draining = False
-        self.on_left: Callable[[Head, Outcome | None], None] = lambda head, outcome: None
+        self.on_unloaded: Callable[[Head, Outcome | None], None] = lambda head, outcome: None
         self.report = Report()
         self.unreadable = Unreadable()
         self.slots = Slots(max_concurrency)
-        self.time_slice = TimeSlice(link.loop, link.local_time, context)
-        self.limits = Limits(link, self.id, self.spawn)
+        self.time_slice = TimeSlice(connection.loop, connection.local_time, context)
+        self.limits = Limits(connection, self.id, self.spawn)
         self.leases = Leases(self, lease_s)
         self.poller, self.changed_jobs = Poller(self), ChangedJobs(self)
-        self._renewal = Duty("lease", self.leases.renew)
-        self._polling = Duty("poller", self.poller.poll)
-        self.duties = [
+        self._renewal = PeriodicTask("lease", self.leases.renew)
+        self._polling = PeriodicTask("poller", self.poller.poll)
+        self.periodic_tasks = [
             self._renewal,
             self._polling,
-            Duty("retention", partial(delete_expired, link, self.unreadable)),
-            Duty("paused-jobs", self.changed_jobs.retry),
-            Duty("ownership", self.leases.recover_own),
-            Duty("children", UnknownChildren(self).look),
+            PeriodicTask("retention", partial(delete_expired, connection, self.unreadable)),
+            PeriodicTask("paused-jobs", self.changed_jobs.retry),
+            PeriodicTask("ownership", self.leases.recover_own),
+            PeriodicTask("children", UnknownChildren(self).check),
         ]
         self._max_concurrency = max_concurrency
         self._thread_limits: dict[str, ThreadLimit] = {}
@@ -90,7 +95,7 @@ class Host:
         self._waiting: dict[JobRun, None] = {}
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._is_empty = asyncio.Event()
-        self._gives_up_at: float | None = None
+        self._last_write_deadline: float | None = None
         registry.on_change = self.renew_soon
         self.spawn(self._unwind_at_the_end())
 
@@ -99,33 +104,33 @@ class Host:
         collector would run their `finally` blocks outside of any job, and so call steps directly.
         """
         try:
-            await self.link.loop.create_future()
+            await self.connection.loop.create_future()
         finally:
             for run in self.runs.values():
                 run.close_code()
 
     def poll_soon(self) -> None:
         """Look for work without waiting for the next poll."""
-        self._polling.hurry()
+        self._polling.trigger()
 
     def renew_soon(self) -> None:
         """Write the lease without waiting for the next renewal."""
-        self._renewal.hurry()
+        self._renewal.trigger()
 
     def spawn(
         self, work: Coroutine[Any, Any, None], context: Context | None = None
     ) -> asyncio.Task[None]:
         """Start a task that ends with the engine at the latest."""
-        loop, context = self.link.loop, context or self.context.copy()
+        loop, context = self.connection.loop, context or self.context.copy()
         if loop.get_task_factory() is None:
             task = loop.create_task(work, context=context)
         else:  # an eager task could end before its caller has noted it
             task = asyncio.Task(work, loop=loop, context=context)
         self._tasks[task] = None
-        task.add_done_callback(self._task_ended, context=self.context)
+        task.add_done_callback(self._task_finished, context=self.context)
         return task
 
-    def _task_ended(self, task: asyncio.Task[None]) -> None:
+    def _task_finished(self, task: asyncio.Task[None]) -> None:
         del self._tasks[task]
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.error("engine %s: internal error", self.id, exc_info=error)
@@ -138,7 +143,7 @@ class Host:
 
     def thread_limit_of(self, step: Step) -> ThreadLimit | None:
         """Return the limit of a sync step that runs in a thread, or None."""
-        if step.flow.is_async or is_simulated(self.link.loop):
+        if step.flow.is_async or is_simulated(self.connection.loop):
             return None
         if self.engine._isolations.placement_of(step.flow, step.isolation).isolation != "thread":
             return None
@@ -149,7 +154,7 @@ class Host:
     # --- room ---
 
     @property
-    def room(self) -> int:
+    def free_slots(self) -> int:
         """The number of further jobs that would find a free slot."""
         return self._max_concurrency - self._load if self.takes_jobs else 0
 
@@ -182,7 +187,7 @@ class Host:
                 longest = next(iter(self._waiting))
                 del self._waiting[longest]
                 longest.release()
-        if self.has_backlog and self.room > 0 and (freed > 0 or was_blocked > is_blocked):
+        if self.has_backlog and self.free_slots > 0 and (freed > 0 or was_blocked > is_blocked):
             self.poll_soon()
 
     def running_step(self) -> StepRun | None:
@@ -199,38 +204,42 @@ class Host:
         """Return whether a row of ownership is this engine's, for a job in its memory."""
         return job_id in self.runs and key.startswith(keys.owned(self.id))
 
-    async def create(self, job: NewJob, *, patient: bool = False) -> bool:
+    async def create(self, job: NewJob, *, retry_config_errors: bool = False) -> bool:
         """Store a new job, and start it here if it need not wait. Returns False if its id is
         taken.
         """
-        head, link = job.head, self.link
+        head, connection = job.head, self.connection
         flow = self.registry.flow_of(head, self.leases.peers)
-        is_next = self.room > 0 and not self.has_backlog and not self.is_blocked(head.flow)
+        is_next = self.free_slots > 0 and not self.has_backlog and not self.is_blocked(head.flow)
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:
-            is_created = await link.write(job.write(link.stamp()), patient=patient)
+            is_created = await connection.write(
+                job.write(connection.new_row_version()), retry_config_errors=retry_config_errors
+            )
             if is_created and flow is not None and head.wake_at is None:
                 self.has_backlog = True
-                if self.room > 0:
+                if self.free_slots > 0:
                     self.poll_soon()
             return is_created
         job.claim(self.id)
         run = self._add(JobRun(self, job, flow))
-        created = link.write(job.write(link.stamp()), patient=patient)
+        created = connection.write(
+            job.write(connection.new_row_version()), retry_config_errors=retry_config_errors
+        )
 
-        def begin(_: object) -> None:
+        def start(_: object) -> None:
             if created.cancelled() or created.exception() or not created.result():
                 run.drop()
             else:
-                run.begin(job.given, [])
+                run.start(job.given, [])
 
-        created.add_done_callback(begin, context=self.context)
+        created.add_done_callback(start, context=self.context)
         try:
             return await asyncio.shield(created)  # or a stored job would wait for its recovery
         except asyncio.CancelledError:
             if self.is_draining:
                 created.cancel()
             else:
-                link.detach(created)
+                connection.detach(created)
             raise
 
     def claim(self, job: JobRows) -> asyncio.Future[bool] | None:
@@ -259,12 +268,12 @@ class Host:
         if not self.runs:
             self._is_empty.set()
 
-    def left(self, head: Head, outcome: Outcome | None) -> None:
+    def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
         """Note the last write of a job: it has finished or paused, or was released."""
-        self.report.left(head, outcome)
+        self.report.job_unloaded(head, outcome)
         if head.pause_reason == "flow-changed":
             self.changed_jobs.note_mismatch(head)
-        self.on_left(head, outcome)
+        self.on_unloaded(head, outcome)
         if head.ready_at is not None:
             self.poll_soon()
 
@@ -286,10 +295,10 @@ class Host:
 
     def last_writes_s(self) -> float:
         """Return how long a shutdown still waits for the store. All its waits share one limit."""
-        now = self.link.local_time()
-        if self._gives_up_at is None:
-            self._gives_up_at = now + _LAST_WRITES_S
-        return max(self._gives_up_at - now, POLL_S)
+        now = self.connection.local_time()
+        if self._last_write_deadline is None:
+            self._last_write_deadline = now + _LAST_WRITES_S
+        return max(self._last_write_deadline - now, POLL_S)
 
     async def _wait_empty(self, timeout_s: float | None) -> bool:
         try:

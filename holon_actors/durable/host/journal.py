@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from holon_actors.durable.codec.stored_errors import dump_error, error_text
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.matching import Replay
 from holon_actors.durable.rows.job_rows import JobRows
@@ -28,11 +28,13 @@ class Journal:
     `on_write` is called after each write, with whether it has signalled another job.
     """
 
-    def __init__(self, link: StoreLink, rows: JobRows, on_write: Callable[[bool], None]) -> None:
+    def __init__(
+        self, connection: StoreConnection, rows: JobRows, on_write: Callable[[bool], None]
+    ) -> None:
         self.rows = rows
         self.replay = Replay(())  # that of the job's program, once it has one
         self.is_fenced = False
-        self._link = link
+        self._connection = connection
         self._on_write: Callable[[bool], None] | None = on_write
         self._in_flight: asyncio.Future[bool] | None = None
         self._waiting: list[asyncio.Future[bool]] = []  # for the write in flight
@@ -54,7 +56,7 @@ class Journal:
         """Return a future that is True once all changes so far are durable, and False if the job
         has another owner. It does not call `flush`.
         """
-        future: asyncio.Future[bool] = self._link.loop.create_future()
+        future: asyncio.Future[bool] = self._connection.loop.create_future()
         if self.is_fenced or self.is_idle:
             future.set_result(not self.is_fenced)
         else:
@@ -67,17 +69,19 @@ class Journal:
             return
         self._waiting, self._waiting_next = self._waiting_next, []
         if self.rows.needs_write:
-            self._in_flight = self._link.write(self.rows.write(self._link.stamp()), patient=True)
+            self._in_flight = self._connection.write(
+                self.rows.write(self._connection.new_row_version()), retry_config_errors=True
+            )
             self._in_flight.add_done_callback(self._written)
         else:
-            self._answer()
+            self._notify_waiters()
 
     def fence(self) -> None:
         """Write nothing any more."""
         self.is_fenced = True
         self._waiting += self._waiting_next
         self._waiting_next = []
-        self._answer()
+        self._notify_waiters()
 
     def close(self) -> None:
         """Write nothing any more, and let go of `on_write`."""
@@ -88,11 +92,11 @@ class Journal:
         self._in_flight = None
         if applied.cancelled() or not applied.result():
             self.fence()
-        self._answer()
+        self._notify_waiters()
         if self._on_write is not None:
-            self._on_write(self.rows.has_signalled)
+            self._on_write(self.rows.has_sent_message)
 
-    def _answer(self) -> None:
+    def _notify_waiters(self) -> None:
         waiting, self._waiting = self._waiting, []
         for future in waiting:
             if not future.done():
@@ -100,14 +104,14 @@ class Journal:
 
     # --- records ---
 
-    def begin(self, call: Call, status: str, *, at_most_once: bool = False) -> Record:
+    def start_attempt(self, call: Call, status: str, *, at_most_once: bool = False) -> Record:
         """Record an attempt of a call."""
         record = call.record
         if record is None:
             record = call.record = Record(
                 *(self.replay.next_number(), call.kind, call.name, call.digest),
                 *(call.loop, call.scope, call.number, call.key.text),
-                *(call.has_effects, at_most_once, self._link.now()),
+                *(call.has_effects, at_most_once, self._connection.now()),
             )
             self.replay.add(record)
         record.status, record.at_most_once = status, at_most_once
@@ -124,16 +128,16 @@ class Journal:
     def succeed(self, record: Record, data: bytes) -> None:
         """Record a result that the code has not received yet."""
         record.may_have_run = False
-        self._end(record, "done", data, "")
+        self._finish(record, "done", data, "")
         self.head.steps_done += record.kind in ("step", "event", "child")
 
     def fail(self, record: Record, error: BaseException | bytes) -> None:
         """Record an error that the code has not received yet."""
         data = error if isinstance(error, bytes) else dump_error(error)
-        self._end(record, "failed", data, error_text(data))
+        self._finish(record, "failed", data, error_text(data))
 
-    def _end(self, record: Record, status: str, data: bytes, error: str) -> None:
-        record.status, record.error, record.finished_at = status, error, self._link.now()
+    def _finish(self, record: Record, status: str, data: bytes, error: str) -> None:
+        record.status, record.error, record.finished_at = status, error, self._connection.now()
         record.data = data
         if record.seq in self.replay.records:
             self.rows.save_result(record, data)
@@ -151,7 +155,7 @@ class Journal:
         if record.kind == "timeout":
             self.discard(record)
             return
-        self.rows.cancel_unfinished([record], self._link.now())
+        self.rows.cancel_unfinished([record], self._connection.now())
         if not record.is_exempt:
             record.is_exempt = True
             self.save(record)
@@ -165,7 +169,7 @@ class Journal:
         """Record that the function is cancelled now."""
         seq, name = self.replay.next_number(), self.head.stopping or ""
         record = Record(
-            seq, "stop", name, b"", 0, "", 0, "", False, False, self._link.now(), "done"
+            seq, "stop", name, b"", 0, "", 0, "", False, False, self._connection.now(), "done"
         )
         self.replay.add(record)
         self.receive(record)

@@ -15,7 +15,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import load_error
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.step_run import StepRun
-from holon_actors.durable.host.waits import Happened, Waits
+from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.matching import Pause
 from holon_actors.durable.replay.program import pause_for
@@ -45,7 +45,7 @@ class Operations:
         self.creating: dict[Call, None] = {}  # children whose jobs are being stored
         # Steps that the code has cancelled. Later ones wait until they have ended, so that a
         # compensation does not overtake what it undoes.
-        self.ending: dict[Call, None] = {}
+        self.stopping: dict[Call, None] = {}
         self.results: deque[Call] = deque()  # recorded, and not yet received by the code
         self._run = run
         self._journal = run.journal
@@ -69,7 +69,7 @@ class Operations:
             self._accept_work(call)
         else:
             if is_new:
-                record = self._journal.begin(call, "waiting")
+                record = self._journal.start_attempt(call, "waiting")
                 record.due = self._due(call)
                 if call.kind == "sleep":
                     self._journal.rows.save_result(record, values.dump(call.subject.length))
@@ -78,30 +78,36 @@ class Operations:
     def _accept_work(self, call: Call) -> None:
         record = call.record
         if record is not None and record.child is not None and record.status != "cancelled":
-            self._run.host.registry.add_fallback(call.subject)
+            self._run.runner.registry.add_fallback(call.subject)
             self.waits.add(call, child_nonce(self._run.head, record.child))
             if record.status == "waiting":
                 return
         self.pending[call] = None
 
     def _due(self, call: Call) -> float | None:
-        link, subject = self._run.host.link, call.subject
+        connection, subject = self._run.runner.connection, call.subject
         match call.kind:
             case "sleep":
                 seconds, until = subject.seconds, subject.until
             case "backoff":
-                seconds, until = subject(link.local_time()), None
+                seconds, until = subject(connection.local_time()), None
             case "timeout":
                 seconds, until = subject[0], None
             case _:
                 seconds, until = subject.timeout_s, None
-        return until if seconds is None else link.due_in(seconds) if seconds else link.now()
+        return (
+            until
+            if seconds is None
+            else connection.due_in(seconds)
+            if seconds
+            else connection.now()
+        )
 
     def _checkpoint(self, call: Call) -> None:
         """Record the start of a loop, or replace an iteration's records by its result."""
         journal, record = self._journal, call.record
         if record is None:
-            journal.succeed(journal.begin(call, "running"), b"")
+            journal.succeed(journal.start_attempt(call, "running"), b"")
         else:
             try:
                 data = values.dump(call.value)
@@ -116,7 +122,7 @@ class Operations:
 
     def launch(self) -> bool:
         """Launch the pending calls. Returns True if there were any."""
-        if not self.pending or self.ending:
+        if not self.pending or self.stopping:
             return False
         calls, self.pending = self.pending, {}
         for call in calls:
@@ -134,7 +140,7 @@ class Operations:
                     ' blocks the event loop for longer than `lease`, give it isolation="process"'
                 )
                 self._run.pause(Pause("poison", call.name, detail, record))
-            elif not self._run.is_ending:
+            elif not self._run.is_closing:
                 self.steps[call] = StepRun(self._run, call)
         return True
 
@@ -150,25 +156,25 @@ class Operations:
         try:
             assert call.context is not None
             rows = call.context.copy().run(
-                child_job, run.head, job_id, call.subject, call.value, run.host.link.now()
+                child_job, run.head, job_id, call.subject, call.value, run.runner.connection.now()
             )
         except CodecError as error:
             run.pause(pause_for(error, f"the input of child {call.name!r}", call.name))
             return
         at_most_once = _may_not_repeat(call.subject)
-        self._journal.begin(call, "running", at_most_once=at_most_once).child = job_id
+        self._journal.start_attempt(call, "running", at_most_once=at_most_once).child = job_id
         if is_new:
             self.waits.add(call, rows.head.nonce)
         self.creating[call] = None
-        run.host.spawn(self._create(run, call, rows))
+        run.runner.spawn(self._create(run, call, rows))
 
     async def _create(self, run: JobRun, call: Call, child: NewJob) -> None:
         record = call.record
         assert record is not None
         try:
             if await self._journal.durable():
-                run.host.registry.add_fallback(call.subject)
-                await run.host.create(child, patient=True)
+                run.runner.registry.add_fallback(call.subject)
+                await run.runner.create(child, retry_config_errors=True)
                 if record.status == "running":
                     record.status = "waiting"
                     self._journal.save(record)
@@ -184,11 +190,11 @@ class Operations:
         """Let go of the job, which starts nothing any more. Its steps in flight still end."""
         del self._run
 
-    def step_ended(self, step: StepRun) -> None:
+    def step_finished(self, step: StepRun) -> None:
         """Take the end of a step's attempt, with or without a result."""
         call = step.call
         del self.steps[call]
-        self.ending.pop(call, None)
+        self.stopping.pop(call, None)
         if call.future.done():
             return
         if call.record is not None and call.record.has_result:
@@ -206,17 +212,17 @@ class Operations:
             else:
                 step.hold_back()
             if step.can_be_cancelled or not call.has_lost:
-                self.ending[call] = None
+                self.stopping[call] = None
         if call.record is not None and call not in self.creating:
             self._journal.cancel(call.record)
 
-    def record(self, happened: Happened) -> Call | None:
+    def record(self, result: WaitResult) -> Call | None:
         """Record what has happened, and return the call that has its result by that."""
-        call, what, journal = happened.call, happened.what, self._journal
-        self.waits.take(happened)
-        if happened.key is not None:
-            journal.rows.put(happened.key, None)
-        if call is None or (isinstance(what, Event) and self._set_aside(call, happened)):
+        call, what, journal = result.call, result.what, self._journal
+        self.waits.take(result)
+        if result.key is not None:
+            journal.rows.put(result.key, None)
+        if call is None or (isinstance(what, Event) and self._reject_if_invalid(call, result)):
             return None
         record = call.record
         assert record is not None
@@ -234,11 +240,11 @@ class Operations:
             journal.succeed(record, self._timer_result(call))
         return call
 
-    def record_stopped_child(self, happened: Happened) -> None:
+    def record_stopped_child(self, result: WaitResult) -> None:
         """Record the outcome of a child that was told to stop. If it was cancelled, it has no
         result, so that it runs again after a `resume`.
         """
-        call, outcome = self.record(happened), happened.what
+        call, outcome = self.record(result), result.what
         assert isinstance(outcome, Outcome)
         if call is None or call.record is None:
             return
@@ -249,20 +255,20 @@ class Operations:
         else:
             self.results.append(call)
 
-    def _set_aside(self, call: Call, happened: Happened) -> bool:
+    def _reject_if_invalid(self, call: Call, result: WaitResult) -> bool:
         """Move an event out of the way if it is not valid for the call. Returns whether."""
-        event, head = happened.what, self._run.head
+        event, head = result.what, self._run.head
         assert isinstance(event, Event)
-        assert happened.key is not None
+        assert result.key is not None
         try:
             values.load_as(event.value, call.subject.type)
         except ValueError as error:
             event.error = str(error)
         else:
             return False
-        key = keys.invalid_events(head.id, head.nonce) + happened.key[-16:]
+        key = keys.invalid_events(head.id, head.nonce) + result.key[-16:]
         self._journal.rows.put(key, event.packed())
-        self._run.host.report.invalid_event(head, event)
+        self._run.runner.report.invalid_event(head, event)
         return True
 
     def _timer_result(self, call: Call) -> bytes:
@@ -273,7 +279,7 @@ class Operations:
             return call.record.inline
         for inner in call.subject[1].calls if call.kind == "timeout" else ():
             record = inner.record
-            if record is not None and not inner.future.done() and _has_begun_once(record):
+            if record is not None and not inner.future.done() and _has_started_once(record):
                 return values.dump(record.name)
         return b""
 
@@ -286,5 +292,5 @@ def _may_not_repeat(flow: Flow[Any, Any]) -> bool:
     )
 
 
-def _has_begun_once(record: Record) -> bool:
+def _has_started_once(record: Record) -> bool:
     return record.at_most_once and (record.may_have_run or record.has_result)

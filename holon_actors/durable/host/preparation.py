@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from holon_actors.durable.replay.registry import named_in
+from holon_actors.durable.replay.registry import flows_named_in
 from holon_actors.flows import Flow
 from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.requirements import labels_of
@@ -43,7 +43,7 @@ def _steps_of(
         for part in flow.body.parts:
             yield from _steps_of(part.flow, inherited if own == "auto" else own, seen)
     elif flow.meta.durable:
-        named, starts_children = named_in(flow.body.wrapped_function)
+        named, starts_children = flows_named_in(flow.body.wrapped_function)
         for each in () if starts_children else named:  # a child may be for another engine
             yield from _steps_of(each, None, seen)
     else:

@@ -8,7 +8,7 @@ from collections import Counter
 from holon_actors.durable.codec.stored_errors import load_error
 from holon_actors.durable.replay.calls import Step
 from holon_actors.durable.replay.matching import Pause
-from holon_actors.durable.replay.program import Ended
+from holon_actors.durable.replay.program import Finished
 from holon_actors.durable.rows.layouts import Event, Head, Outcome
 from holon_actors.errors import Rejected
 
@@ -27,7 +27,7 @@ class Report:
         self.missed: Counter[str] = Counter()  # by schedule
         self._mislabelled: set[str] = set()
 
-    def left(self, head: Head, outcome: Outcome | None) -> None:
+    def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
         """Note a job that has finished or paused."""
         if head.status == "paused":
             self.paused[head.flow, head.pause_reason or ""] += 1
@@ -43,7 +43,7 @@ class Report:
         """Note what went wrong while a job was being cancelled."""
         if isinstance(end, Pause):
             _log.warning("job %r ends without running its cleanup: %s", head.id, end.detail)
-        elif isinstance(end, Ended) and isinstance(end.error, Exception):
+        elif isinstance(end, Finished) and isinstance(end.error, Exception):
             _log.warning("the cleanup of job %r has failed", head.id, exc_info=end.error)
 
     def interrupted(self, head: Head, step: Step, error: BaseException) -> None:
@@ -52,13 +52,13 @@ class Report:
 
     def check_labels(self, step: Step, head: Head, labels: frozenset[str]) -> None:
         """Warn once of a step that a durable function calls on an engine without its labels."""
-        lacking = ", ".join(sorted(set(step.flow.meta.requires) - labels))
-        if lacking and step.name not in self._mislabelled:
+        missing_labels = ", ".join(sorted(set(step.flow.meta.requires) - labels))
+        if missing_labels and step.name not in self._mislabelled:
             self._mislabelled.add(step.name)
             _log.warning(
                 "step %r requires %s, but runs on an engine without that: give `requires` to the"
                 " durable function %r, or call the step through flows.child",
-                *(step.name, lacking, head.flow),
+                *(step.name, missing_labels, head.flow),
             )
 
     def continued(self, head: Head) -> None:

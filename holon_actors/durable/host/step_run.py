@@ -38,13 +38,13 @@ __all__ = ["StepRun"]
 
 T = TypeVar("T")
 
-_SUSPECT_CRASHES = 2
+_CRASHES_TO_ISOLATE = 2
 # Steps that were in flight during several crashes run one at a time, so that the next crash is
 # blamed on one of them only.
-_SUSPECTS = Limit("suspects", 1)
+_CRASHED_STEPS = Limit("suspects", 1)
 # By the number of crashes: how long such a step lets those with fewer go first. Its last attempt
 # also waits until the engine has lasted for a while, as the crashes may have another cause.
-_SUSPECT_DELAYS_S = {3: 0.25, 4: 1.5}
+_DELAYS_AFTER_CRASHES_S = {3: 0.25, 4: 1.5}
 # For steps in worker processes that have no limit of their own: a process for each slot of the
 # engine would be too many.
 _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1))
@@ -80,15 +80,15 @@ class StepRun:
         context.run(active_probe.set, None)
         context.run(current_step.set, StepInfo(run.head.id, call.key.text))
         if self._step.flow.meta.requires:
-            run.host.report.check_labels(self._step, run.head, run.host.registry.labels)
-        self._threads = threads = run.host.thread_limit_of(self._step)
+            run.runner.report.check_labels(self._step, run.head, run.runner.registry.labels)
+        self._threads = threads = run.runner.thread_limit_of(self._step)
         if not (self._step.pacing or call.place.permits or self._limits()):
-            self._release = run.host.slots.take_free()
+            self._release = run.runner.slots.take_free()
         if self._release is not None and threads is not None and not threads.enter_if_free(self):
             self._free_slot()
         if self._release is None:
             run.new_steps += 1
-            self._task = run.host.spawn(self._perform(self._pass_limits), context)
+            self._task = run.runner.spawn(self._perform(self._pass_limits), context)
         else:
             self._note_needs_slot()
             self._record_start().add_done_callback(self._on_commit, context=context)
@@ -137,7 +137,7 @@ class StepRun:
 
     async def _take_slot_again(self) -> None:
         run = self._run
-        release = await run.host.slots.acquire(run.head.priority)
+        release = await run.runner.slots.acquire(run.head.priority)
         if self._waits or self._release or run.operations.steps.get(self.call) is not self:
             release()
         else:
@@ -152,14 +152,14 @@ class StepRun:
             execution = self._submit(is_durable)
             if not execution.done():
                 outcome = partial(self._outcome_of, execution)
-                self._task = self._run.host.spawn(self._perform(outcome), self._context.copy())
+                self._task = self._run.runner.spawn(self._perform(outcome), self._context.copy())
                 return
             self._succeed(self._result_of(execution))
         except BaseException as error:  # noqa: BLE001
             self._take_error(error)
         finally:
             if self._task is None:
-                self._end()
+                self._finish()
 
     # --- in a task ---
 
@@ -169,14 +169,14 @@ class StepRun:
         except BaseException as error:  # noqa: BLE001
             self._take_error(error)
         finally:
-            self._end()
+            self._finish()
 
     async def _pass_limits(self) -> Any:
         self._waiting = self._task
         self._run.note_first_turn()
         if self._is_interrupted:
             raise _Interrupted
-        if delay_s := _SUSPECT_DELAYS_S.get(self._crashes):
+        if delay_s := _DELAYS_AFTER_CRASHES_S.get(self._crashes):
             await asyncio.sleep(delay_s)
         call: AsyncCall = self._within_limits
         for flow in reversed(self._step.pacing):
@@ -184,7 +184,7 @@ class StepRun:
         return await call(self.call.value)
 
     async def _within_limits(self, _value: Any) -> Any:
-        run, host = self._run, self._run.host
+        run, runner = self._run, self._run.runner
         shared, priority = self.call.place.permits, run.head.priority
         held = {permit.limit.key for permit in shared}
         own = [Permit(limit) for limit in self._limits() if limit.key not in held]
@@ -192,11 +192,11 @@ class StepRun:
             for permit in (*shared, *own):
                 if permit in shared:
                     run.permits[permit] = None
-                is_suspect = permit.limit is _SUSPECTS
-                await host.limits.hold(permit, -self._crashes if is_suspect else priority)
+                has_crashed = permit.limit is _CRASHED_STEPS
+                await runner.limits.hold(permit, -self._crashes if has_crashed else priority)
             self._note_needs_slot()
             run.wake()
-            self._release = await host.slots.acquire(priority)
+            self._release = await runner.slots.acquire(priority)
             if self._threads is not None:  # with its slot, or the engine would claim further jobs
                 await self._threads.enter(self, priority)
             is_durable = self._record_start()
@@ -207,7 +207,7 @@ class StepRun:
         finally:
             self._free_slot()
             for permit in own:
-                permit.give_back()
+                permit.free_slot()
 
     async def _outcome_of(self, execution: Execution[Any]) -> Any:
         try:
@@ -226,10 +226,10 @@ class StepRun:
     def _limits(self) -> list[Limit]:
         step = self._step
         limits = list(step.limits)
-        if not limits and self._run.host.is_in_process(step):
+        if not limits and self._run.runner.is_in_process(step):
             limits.append(_PROCESSES)
-        if self._crashes >= _SUSPECT_CRASHES:
-            limits.append(_SUSPECTS)
+        if self._crashes >= _CRASHES_TO_ISOLATE:
+            limits.append(_CRASHED_STEPS)
         return limits
 
     def _note_needs_slot(self) -> None:
@@ -247,7 +247,7 @@ class StepRun:
         """Record the start. The future tells whether it is durable."""
         journal, call = self._run.journal, self.call
         self._before = None if call.record is None else replace(call.record)
-        record = journal.begin(call, "running", at_most_once=self._step.at_most_once)
+        record = journal.start_attempt(call, "running", at_most_once=self._step.at_most_once)
         record.may_have_run = self.has_started = True
         is_durable = self._waiting = journal.durable()
         return is_durable
@@ -260,7 +260,9 @@ class StepRun:
             self._undo_start(record, self._before)
             raise _Interrupted
         run.head.retries += record.attempts > 1
-        self._execution = submit_valid(run.host.engine, step.flow, self.call.value, step.isolation)
+        self._execution = submit_valid(
+            run.runner.engine, step.flow, self.call.value, step.isolation
+        )
         return self._execution
 
     def _undo_start(self, record: Record, before: Record | None) -> None:
@@ -281,12 +283,12 @@ class StepRun:
                 raise
             raise ExecutionCancelled(self._step.name) from None  # the step raised it
 
-    def _end(self) -> None:
+    def _finish(self) -> None:
         self._free_slot()
         if self._threads is not None:
-            self._threads.leave(self)
-        self._run.host.leases.ended_steps.add(self._step.name)
-        self._run.step_ended(self)
+            self._threads.release(self)
+        self._run.runner.leases.finished_steps.add(self._step.name)
+        self._run.step_finished(self)
 
     def _succeed(self, result: Any) -> None:
         record, name = self.call.record, self._step.name
@@ -304,7 +306,7 @@ class StepRun:
         has_ended = self._execution is not None and self._execution.done()
         if isinstance(error, KeyboardInterrupt) or not (has_ended or isinstance(error, Exception)):
             raise error
-        if has_ended and is_interruption(error, is_draining=self._run.host.is_draining):
+        if has_ended and is_interruption(error, is_draining=self._run.runner.is_draining):
             self._note_interruption(error)
         else:
             self._fail(error)
@@ -315,17 +317,17 @@ class StepRun:
         assert record is not None
         if record.status == "running":
             record.status = "interrupted"
-            record.crashes += not run.host.is_draining
+            record.crashes += not run.runner.is_draining
             run.journal.save(record)
-            run.host.report.interrupted(run.head, self._step, error)
+            run.runner.report.interrupted(run.head, self._step, error)
 
     def _fail(self, error: BaseException) -> None:
         journal, step = self._run.journal, self._step
-        if isinstance(error, EngineClosed) and self._run.host.engine.state != "running":
+        if isinstance(error, EngineClosed) and self._run.runner.engine.state != "running":
             self._run.release()
             return
         if not self.has_started:  # such as a failure of the store of a `rate_limit`
-            journal.begin(self.call, "running", at_most_once=step.at_most_once)
+            journal.start_attempt(self.call, "running", at_most_once=step.at_most_once)
         record = self.call.record
         assert record is not None
         if step.at_most_once and isinstance(error, WorkerCrashed | ExecutorCrashed):

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holon_actors.runtime.execution import Execution
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import Host
+    from holon_actors.durable.host.job_runner import JobRunner
     from holon_actors.durable.host.step_run import StepRun
 
 __all__ = ["ThreadLimit", "takes_long_to_get_gil"]
@@ -35,9 +35,9 @@ _log = logging.getLogger("holon_actors.durable")
 def takes_long_to_get_gil(clock: Callable[[], float]) -> bool:
     """Return whether another thread keeps the GIL until it has to give it up."""
     for _ in range(3):
-        began = clock()
+        started = clock()
         time.sleep(0.001)
-        if clock() - began > sys.getswitchinterval():
+        if clock() - started > sys.getswitchinterval():
             return True
     return False
 
@@ -45,7 +45,7 @@ def takes_long_to_get_gil(clock: Callable[[], float]) -> bool:
 class _Sample(NamedTuple):
     """What the admitted steps have done for a moment, as shares from 0 to 1."""
 
-    begun: float  # of the steps: they had begun before, or have ended
+    started: float  # of the steps: they had begun before, or have ended
     active: float  # of the steps: they have run, or waited for the GIL
     cpu: float  # of the CPU time of the process
 
@@ -53,9 +53,9 @@ class _Sample(NamedTuple):
 class ThreadLimit:
     """The threads of the steps with one name."""
 
-    def __init__(self, host: Host, name: str) -> None:
-        self._host, self._name = host, name
-        self._most = THREADS_MIN
+    def __init__(self, runner: JobRunner, name: str) -> None:
+        self._runner, self._name = runner, name
+        self._limit = THREADS_MIN
         self._admitted: dict[StepRun, None] = {}
         self._waiting: dict[StepRun, tuple[int, asyncio.Future[None]]] = {}  # with their priority
         self._emptied_at = 0.0
@@ -64,35 +64,38 @@ class ThreadLimit:
 
     def enter_if_free(self, step: StepRun) -> bool:
         """Admit a step unless it has to wait. Returns whether it is admitted."""
-        if not self._admitted and self._host.link.local_time() - self._emptied_at > _FORGET_S:
-            self._most = THREADS_MIN
-        if len(self._admitted) >= self._most:
+        if (
+            not self._admitted
+            and self._runner.connection.local_time() - self._emptied_at > _FORGET_S
+        ):
+            self._limit = THREADS_MIN
+        if len(self._admitted) >= self._limit:
             return False
         self._admitted[step] = None
         return True
 
     async def enter(self, step: StepRun, priority: int) -> None:
-        """Return when a step is admitted. Call `leave` also after a cancellation."""
+        """Return when a step is admitted. Call `release` also after a cancellation."""
         if self.enter_if_free(step):
             return
-        admitted: asyncio.Future[None] = self._host.link.loop.create_future()
+        admitted: asyncio.Future[None] = self._runner.connection.loop.create_future()
         self._waiting[step] = priority, admitted
         if not self._is_sampling:
             self._is_sampling = True
-            self._host.spawn(self._adjust())
+            self._runner.spawn(self._adjust())
         await admitted
 
-    def leave(self, step: StepRun) -> None:
+    def release(self, step: StepRun) -> None:
         """Forget a step, if it is admitted or waits."""
         self._waiting.pop(step, None)
         self._admitted.pop(step, None)
         self._admit()
         if not self._admitted:
-            self._emptied_at = self._host.link.local_time()
+            self._emptied_at = self._runner.connection.local_time()
 
     def _admit(self) -> None:
         waiting = self._waiting
-        while waiting and len(self._admitted) < self._most:
+        while waiting and len(self._admitted) < self._limit:
             step = max(waiting, key=lambda each: waiting[each][0])
             if not (admitted := waiting.pop(step)[1]).done():
                 self._admitted[step] = None
@@ -100,40 +103,44 @@ class ThreadLimit:
 
     async def _adjust(self) -> None:
         """Raise the limit again and again while steps wait, unless their threads compete."""
-        clock, competing, doubts = self._host.link.local_time, 0, 0
+        clock, competing, doubts = self._runner.connection.local_time, 0, 0
         try:
             while self._waiting:
                 sample = await self._sample()
                 is_contended = sample.active >= 0.25 and takes_long_to_get_gil(clock)
                 if is_contended and sample.cpu >= 0.25:
-                    self._most, competing, doubts = THREADS_MIN, competing + 1, _DOUBTED_SAMPLES
+                    self._limit, competing, doubts = THREADS_MIN, competing + 1, _DOUBTED_SAMPLES
                     if competing == _WARN_SAMPLES:
                         self._warn()
                 elif doubts:
                     doubts -= 1
                 elif is_contended:  # its threads may only wait for others
-                    self._most += 1
-                elif sample.begun >= 0.5 and self._waiting:
-                    self._most, competing = 2 * self._most, 0
+                    self._limit += 1
+                elif sample.started >= 0.5 and self._waiting:
+                    self._limit, competing = 2 * self._limit, 0
                 self._admit()
         finally:
             self._is_sampling = False
 
     async def _sample(self) -> _Sample:
         steps = list(self._admitted)
-        begun = {step for step in steps if step.execution is not None and step.execution.started}
+        started_steps = {
+            step for step in steps if step.execution is not None and step.execution.started
+        }
         # Afterwards, so that a thread which has just begun is not taken for one that waits.
         before, process_s = self._cpu_times(), time.process_time()
         await asyncio.sleep(_SAMPLE_S)
         after, process_s = self._cpu_times(), time.process_time() - process_s
-        executions = before.keys() & after.keys() & {step.execution for step in begun}
+        executions = before.keys() & after.keys() & {step.execution for step in started_steps}
         used = [after[each] - before[each] for each in executions if after[each] > before[each]]
-        begun.update(step for step in steps if step not in self._admitted)
+        started_steps.update(step for step in steps if step not in self._admitted)
         total = len(steps) or 1
-        return _Sample(len(begun) / total, len(used) / total, sum(used) / (process_s or 1.0))
+        return _Sample(
+            len(started_steps) / total, len(used) / total, sum(used) / (process_s or 1.0)
+        )
 
     def _cpu_times(self) -> dict[Execution[Any], float]:
-        threads = self._host.engine._engine_state.threads.copy()
+        threads = self._runner.engine._engine_state.threads.copy()
         return {work: each.cpu_time_s() for each in threads if (work := each.execution) is not None}
 
     def _warn(self) -> None:

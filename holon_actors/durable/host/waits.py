@@ -16,7 +16,7 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Event, Head, Outcome
 from holon_actors.storage.store import Range, Snapshot
 
-__all__ = ["Happened", "Waits"]
+__all__ = ["WaitResult", "Waits"]
 
 _EVENTS = 16  # of each name in one read
 _MESSAGES = 256
@@ -24,7 +24,7 @@ _NAMES_MAX = 16  # that are read one by one; for more, one range has all events 
 _OTHER_EVENTS = 256  # in that range, beyond one for each name
 
 
-class Happened(NamedTuple):
+class WaitResult(NamedTuple):
     """What a call waits for has happened."""
 
     at: float
@@ -49,7 +49,7 @@ class Waits:
         self._firsts: list[tuple[float, str]] = []  # a heap of those events, with outdated entries
         self._has_all = False  # the last read has shown all events, whatever their names
         self._has_too_many = False  # it has tried to
-        self._most = 0  # rows of such a read
+        self._events_limit = 0  # rows of such a read
         self._outcomes: deque[tuple[bytes, Outcome]] = deque()
         self._has_more: set[str | None] = set()  # names with further rows; None for messages
 
@@ -113,8 +113,8 @@ class Waits:
         """Return the names of the events to read (None: all), and the ranges for `take_read`."""
         messages = keys.under(keys.messages(*self._job), _MESSAGES)
         if len(self._by_name) > _NAMES_MAX and not self._has_too_many:
-            self._most = len(self._by_name) + _OTHER_EVENTS
-            return None, [messages, keys.under(keys.events(*self._job), self._most)]
+            self._events_limit = len(self._by_name) + _OTHER_EVENTS
+            return None, [messages, keys.under(keys.events(*self._job), self._events_limit)]
         names = list(self._by_name)
         events = [keys.under(keys.events(*self._job, name), _EVENTS) for name in names]
         return names, [messages, *events]
@@ -128,7 +128,7 @@ class Waits:
         outcomes = [(row.key, Outcome.of(row.value)) for row in messages if row.key != cancel]
         self._outcomes = deque(sorted(outcomes, key=lambda each: each[1].at))
         self._has_more = {None} if len(messages) == _MESSAGES else set()
-        self._has_too_many = names is None and len(events[0]) == self._most
+        self._has_too_many = names is None and len(events[0]) == self._events_limit
         self._has_all = names is None and not self._has_too_many
         self._events, self._firsts = {}, []
         for row in events[0] if self._has_all else ():
@@ -145,34 +145,34 @@ class Waits:
         if events := self._events.get(name):
             heappush(self._firsts, (events[0][1].sent_at, name))
 
-    def _first_event(self) -> Happened | None:
+    def _first_event(self) -> WaitResult | None:
         """Return the earliest event that a call waits for."""
         while self._firsts:
             at, name = self._firsts[0]
             calls, events = self._by_name.get(name), self._events[name]
             if calls and events and events[0][1].sent_at == at:
-                return Happened(at, next(iter(calls)), *events[0])
+                return WaitResult(at, next(iter(calls)), *events[0])
             heappop(self._firsts)
         return None
 
-    def peek(self, *, only_children: bool = False) -> Happened | None:
+    def peek(self, *, only_children: bool = False) -> WaitResult | None:
         """Return the earliest thing that has happened, by the last read."""
         found = []
         if self._outcomes:
             key, outcome = self._outcomes[0]
             nonce = key[len(keys.messages(*self._job)) :]
-            found.append(Happened(outcome.at, self._by_nonce.get(nonce), key, outcome))
+            found.append(WaitResult(outcome.at, self._by_nonce.get(nonce), key, outcome))
         if not only_children:
             if (event := self._first_event()) is not None:
                 found.append(event)
             if (due := self.due) is not None and due <= self.read_at:
-                found.append(Happened(due, self._timers[0][2]))
+                found.append(WaitResult(due, self._timers[0][2]))
         return min(found, key=lambda each: each.at, default=None)
 
-    def take(self, happened: Happened) -> None:
+    def take(self, result: WaitResult) -> None:
         """Remove the row that `peek` has returned."""
-        if isinstance(happened.what, Event):
-            self._events[happened.what.name].popleft()
-            self._note_first(happened.what.name)
-        elif happened.what is not None:
+        if isinstance(result.what, Event):
+            self._events[result.what.name].popleft()
+            self._note_first(result.what.name)
+        elif result.what is not None:
             self._outcomes.popleft()

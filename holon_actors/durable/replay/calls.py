@@ -21,7 +21,7 @@ class Limit(NamedTuple):
     """A `max_concurrency`, or a `global_concurrency`, whose `key` is the name of its flow."""
 
     key: Any
-    most: int
+    size: int
     is_global: bool = False
 
 
@@ -34,7 +34,7 @@ class Permit:
     lock: asyncio.Lock | None = None  # for the steps that share it
     has_ended: bool = False
 
-    def give_back(self) -> None:
+    def free_slot(self) -> None:
         """Free the slot, if it holds one."""
         release, self.release = self.release, None
         if release is not None:
@@ -75,7 +75,7 @@ class Attempts:
             known.append(new if self._outer is None else self._outer.key_for(identity, new))
         return known[at]
 
-    def begin_next(self) -> None:
+    def start_next(self) -> None:
         """Begin the next attempt."""
         self._used.clear()
 

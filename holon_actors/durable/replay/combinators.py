@@ -97,7 +97,7 @@ def _retry(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
                 # Drawn and logged when the backoff starts, and so not again in a replay.
                 wait_s = partial(body._next_wait_s, failed, error)
             await program.result_of(program.request("backoff", name, subject=wait_s))
-            attempts.begin_next()
+            attempts.start_next()
 
     return run
 
@@ -160,13 +160,13 @@ def _is_concurrent(flow: AnyFlow) -> bool:
     return flow.is_async or summary_of(flow).leaves_the_loop
 
 
-async def _run_all(work: Iterable[Callable[[], Any]], most: int | None) -> list[Any]:
-    """Run pieces of work, at most `most` at a time, and return their results in order."""
+async def _run_all(work: Iterable[Callable[[], Any]], concurrency: int | None) -> list[Any]:
+    """Run pieces of work, at most `concurrency` at a time, and return their results in order."""
     pieces = list(work)
-    if most == 1:
+    if concurrency == 1:
         return [await piece() for piece in pieces]
-    if most is None or most >= len(pieces):
-        return await gather_all([_begin(piece) for piece in pieces])
+    if concurrency is None or concurrency >= len(pieces):
+        return await gather_all([_awaited(piece) for piece in pieces])
     results: list[Any] = [None] * len(pieces)
     waiting = iter(enumerate(pieces))
 
@@ -174,24 +174,26 @@ async def _run_all(work: Iterable[Callable[[], Any]], most: int | None) -> list[
         for at, piece in waiting:
             results[at] = await piece()
 
-    await gather_all([work_on() for _ in range(most)])
+    await gather_all([work_on() for _ in range(concurrency)])
     return results
 
 
-async def _begin(piece: Callable[[], Any]) -> Any:
+async def _awaited(piece: Callable[[], Any]) -> Any:
     return await piece()
 
 
 def _branches(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     """Return the callable of `parallel` or `split`."""
     body: Any = flow.body
-    is_split, most = body.kind == "split", None if _is_concurrent(flow) else 1
+    is_split, concurrency = body.kind == "split", None if _is_concurrent(flow) else 1
     branches = [*zip((part.selector for part in body.parts), calls, strict=True)][is_split:]
 
     async def run(value: Any) -> Any:
         inputs = body._inputs(await calls[0](value)) if is_split else [value] * len(branches)
         pieces = zip(branches, inputs, strict=True)
-        results = await _run_all((partial(_in_scope, *each, item) for each, item in pieces), most)
+        results = await _run_all(
+            (partial(_in_scope, *each, item) for each, item in pieces), concurrency
+        )
         return results if is_split else body._collect(results)
 
     return run
@@ -200,7 +202,7 @@ def _branches(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 def _items(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     """Return the callable of `map` or `filter`."""
     label, part = flow.label, flow.body.parts[0].flow
-    most = getattr(flow.body, "concurrency", None) or (None if _is_concurrent(flow) else 1)
+    concurrency = getattr(flow.body, "concurrency", None) or (None if _is_concurrent(flow) else 1)
 
     async def each(at: int, item: Any) -> Any:
         try:
@@ -211,7 +213,7 @@ def _items(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
     async def run(value: Any) -> Any:
         items = _in_stable_order(items_of(value, label))
-        results = await _run_all((partial(each, *pair) for pair in enumerate(items)), most)
+        results = await _run_all((partial(each, *pair) for pair in enumerate(items)), concurrency)
         if flow.body.kind == "map":
             return results
         return [item for item, keep in zip(items, results, strict=True) if keep]

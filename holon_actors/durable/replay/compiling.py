@@ -91,8 +91,8 @@ def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherit
 def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
     if (limit := flow.settings.limit) is not None:
         yield Limit(limit.token, limit.most)
-    if (most := flow.meta.global_concurrency) is not None:
-        yield Limit(step_name(flow), most, is_global=True)
+    if (size := flow.meta.global_concurrency) is not None:
+        yield Limit(step_name(flow), size, is_global=True)
 
 
 def _limited(call: AsyncCall, limits: tuple[Limit, ...]) -> AsyncCall:

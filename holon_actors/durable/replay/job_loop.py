@@ -71,11 +71,11 @@ class _Watched(Coroutine[Any, Any, Any]):
             raise RuntimeError(f"the durable function called sys.exit({error.code!r})") from error
         except RuntimeError as error:
             if "is bound to a different event loop" in str(error):
-                self._loop.refuse("an asyncio object outside of the job", _raised_in(error))
+                self._loop.reject("an asyncio object outside of the job", _raised_in(error))
             raise
         if getattr(awaited, "_loop", None) is not self._loop:
             what = "asyncio.sleep(0)" if awaited is None else "a future outside of the job"
-            self._loop.refuse(what, _waiting_in(self.work))
+            self._loop.reject(what, _waiting_in(self.work))
         return awaited
 
     def close(self) -> None:
@@ -86,16 +86,16 @@ class _Watched(Coroutine[Any, Any, Any]):
 
 
 class JobLoop(asyncio.AbstractEventLoop):
-    """Runs callbacks in order. `refused` says what the code has waited for that is no step."""
+    """Runs callbacks in order. `rejected` says what the code has waited for that is no step."""
 
     def __init__(self) -> None:
-        self.refused: str | None = None
-        self.is_ending = False
+        self.rejected: str | None = None
+        self.is_closing = False
         self._ready: deque[asyncio.Handle] = deque()
         self._tasks: dict[_Task, None] = {}
         self._task_count = 0
 
-    def run(self, most: int | None = None) -> None:
+    def run(self, max_callbacks: int | None = None) -> None:
         """Run callbacks until all tasks wait."""
         ready, outer = self._ready, asyncio._get_running_loop()
         if not ready:
@@ -106,11 +106,11 @@ class JobLoop(asyncio.AbstractEventLoop):
             asyncio._leave_task(outer, caller)
         asyncio._set_running_loop(self)
         try:
-            while ready and most != 0:
+            while ready and max_callbacks != 0:
                 handle = ready.popleft()
                 if not handle.cancelled():
                     handle._run()
-                most = most and most - 1
+                max_callbacks = max_callbacks and max_callbacks - 1
         finally:
             asyncio._set_running_loop(outer)
             if outer is not None and caller is not None:
@@ -118,7 +118,7 @@ class JobLoop(asyncio.AbstractEventLoop):
 
     def end(self) -> None:
         """Cancel all tasks and let them unwind."""
-        self.is_ending = True
+        self.is_closing = True
         for _ in range(_CANCELS_MAX):
             for task in tuple(self._tasks):
                 task.cancel()
@@ -128,9 +128,9 @@ class JobLoop(asyncio.AbstractEventLoop):
         self._tasks.clear()
         self._ready.clear()
 
-    def refuse(self, what: str, frames: Iterable[tuple[FrameType, int]]) -> NoReturn:
+    def reject(self, what: str, frames: Iterable[tuple[FrameType, int]]) -> NoReturn:
         """Note that the code waits for `what`, and unwind it. `frames` begin at the outermost."""
-        self.refused = self.refused or f"it waits for {what}{_line_of(frames)}"
+        self.rejected = self.rejected or f"it waits for {what}{_line_of(frames)}"
         raise Unwind
 
     def where_stuck(self) -> str:
@@ -159,14 +159,14 @@ class JobLoop(asyncio.AbstractEventLoop):
         context = copy_context() if context is None else context
         task.__init__(_Watched(coro, self), loop=self, name=name, context=context)  # type: ignore[misc]
         self._tasks[task] = None
-        task.add_done_callback(self._task_ended)
+        task.add_done_callback(self._task_finished)
         place = context.get(current_place)
         for tasks in () if place is None else place.task_sets:
             tasks.add(task)
             task.add_done_callback(tasks.discard)
         return task
 
-    def _task_ended(self, task: Any) -> None:
+    def _task_finished(self, task: Any) -> None:
         self._tasks.pop(task, None)
         with suppress(RuntimeError):
             task.get_coro().close()  # one that was cancelled before it began
@@ -175,36 +175,36 @@ class JobLoop(asyncio.AbstractEventLoop):
         return False
 
     def is_running(self) -> bool:
-        return not self.is_ending
+        return not self.is_closing
 
     def is_closed(self) -> bool:
-        return self.is_ending
+        return self.is_closing
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        if not self.is_ending and self.refused is None:
+        if not self.is_closing and self.rejected is None:
             _log.error("in a job: %s", context["message"], exc_info=context.get("exception"))
 
     def __repr__(self) -> str:
         return "<the event loop of a durable job>"
 
 
-def _refusing(what: str) -> Callable[..., NoReturn]:
-    def refuse(self: JobLoop, *args: Any, **options: Any) -> NoReturn:
-        self.refuse(what, _running_in(sys._getframe(1)))
+def _rejecting(what: str) -> Callable[..., NoReturn]:
+    def reject(self: JobLoop, *args: Any, **options: Any) -> NoReturn:
+        self.reject(what, _running_in(sys._getframe(1)))
 
-    return refuse
+    return reject
 
 
-def _refuse_the_rest() -> None:
+def _reject_other_methods() -> None:
     """Replace each method of `AbstractEventLoop` that `JobLoop` does not have."""
     known = {"run_in_executor": "a thread", "call_soon_threadsafe": "a thread"}
     known |= dict.fromkeys(("call_later", "call_at", "time"), "a timer, such as asyncio.sleep")
     for name in vars(asyncio.AbstractEventLoop):
         if not name.startswith("_") and name not in vars(JobLoop):
-            setattr(JobLoop, name, _refusing(known.get(name, f"I/O (loop.{name})")))
+            setattr(JobLoop, name, _rejecting(known.get(name, f"I/O (loop.{name})")))
 
 
-_refuse_the_rest()
+_reject_other_methods()
 
 
 def _running_in(frame: FrameType | None) -> list[tuple[FrameType, int]]:

@@ -75,8 +75,8 @@ class Replay:
         self._added_sleeps = AddedSleeps()
         self._newest_requested = 0
         self._counts: dict[int, dict[_Identity, int]] = {}  # by loop
-        self._answerable: dict[int, Call] = {}  # by the order of their results
-        self._answerable_order: list[int] = []  # heaps of its keys
+        self._deliverable: dict[int, Call] = {}  # by the order of their results
+        self._deliverable_order: list[int] = []  # heaps of its keys
         self._inserted_order: list[int] = []
         self._unmatched: list[Call] = []  # new calls, which may still get a record of another scope
         # Calls that have not started: new ones with side effects, pure steps, and the rest.
@@ -138,8 +138,8 @@ class Replay:
         """Forget a call that has its result, or that the code no longer waits for."""
         for calls in (self._new, self._pure, self._others, self._running, self._running_pure):
             calls.pop(call, None)
-        if call.record is not None and self._answerable.get(call.record.order or 0) is call:
-            del self._answerable[call.record.order or 0]
+        if call.record is not None and self._deliverable.get(call.record.order or 0) is call:
+            del self._deliverable[call.record.order or 0]
 
     def _match(self, call: Call, record: Record) -> None:
         call.record, call.key.text = record, record.key
@@ -149,8 +149,8 @@ class Replay:
         if record.order is None:
             self._hold(call, is_new=False)
             return
-        self._answerable[record.order] = call
-        heappush(self._answerable_order, record.order)
+        self._deliverable[record.order] = call
+        heappush(self._deliverable_order, record.order)
         if record.is_inserted or record.seq in self._passed:
             heappush(self._inserted_order, record.order)
 
@@ -198,11 +198,11 @@ class Replay:
                 self._pass(self._order.popleft())
             elif self._unmatched:
                 self._match_other_scopes()
-            elif (call := self._first_answerable(self._inserted_order)) is not None:
+            elif (call := self._first_deliverable(self._inserted_order)) is not None:
                 return call
             elif self.is_complete:
                 self._is_forced = False
-                self._answerable_order.clear()
+                self._deliverable_order.clear()
                 return self._start(self._others, self._pure, self._new)
             else:
                 has_moved, decision = self._past_a_change()
@@ -227,7 +227,7 @@ class Replay:
                 return order.popleft()
             if record.seq in self._unrequested:
                 return None
-            call = self._answerable.pop(order.popleft().order or 0, None)
+            call = self._deliverable.pop(order.popleft().order or 0, None)
             if call is not None:
                 return call
         return None
@@ -239,7 +239,7 @@ class Replay:
         if self._order and self._is_passed(self._order[0]):
             self._pass(self._order.popleft())
             return True, None
-        if (call := self._first_answerable(self._answerable_order)) is not None:
+        if (call := self._first_deliverable(self._deliverable_order)) is not None:
             return False, call
         if not self._new and (self._others or self._running):
             return False, self._start(self._others)
@@ -289,9 +289,9 @@ class Replay:
                 return record
         return None
 
-    def _first_answerable(self, heap: list[int]) -> Call | None:
+    def _first_deliverable(self, heap: list[int]) -> Call | None:
         while heap:
-            if (call := self._answerable.pop(heappop(heap), None)) is not None:
+            if (call := self._deliverable.pop(heappop(heap), None)) is not None:
                 return call
         return None
 

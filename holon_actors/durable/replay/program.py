@@ -27,14 +27,14 @@ from holon_actors.flows.running import StepInfo, current_caller, current_step
 from holon_actors.flows.wiring import note_path
 from holon_actors.trace_context import TraceContext, current_trace
 
-__all__ = ["BUSY", "Ended", "Program", "pause_for"]
+__all__ = ["BUSY", "Finished", "Program", "pause_for"]
 
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
 _RECORD_KEY = "_holon_record"
 
 
-class Ended(NamedTuple):
+class Finished(NamedTuple):
     """The function of a job has returned or raised."""
 
     result: Any
@@ -93,18 +93,20 @@ class Program(Recorder):
 
     # --- for the owner ---
 
-    def advance(self, must_yield: Callable[[], bool] = bool) -> Start | Pause | Ended | str | None:
+    def advance(
+        self, must_yield: Callable[[], bool] = bool
+    ) -> Start | Pause | Finished | str | None:
         """Run the code and replay results. Returns None if only new results can move it on, and
         `BUSY` after many results or once `must_yield` returns True.
         """
         for _ in range(_RESULTS_PER_TURN):
             self._loop.run()
-            if self._loop.refused is not None:
-                return self._not_a_step(self._loop.refused)
+            if self._loop.rejected is not None:
+                return self._not_a_step(self._loop.rejected)
             if self._pause is not None:
                 return self._pause
             if self._main.done():
-                return self.replay.decide_end() or self._ended()
+                return self.replay.decide_end() or self._finished()
             decision = self.replay.decide()
             if isinstance(decision, Call):
                 self.deliver(decision)
@@ -143,7 +145,7 @@ class Program(Recorder):
 
     def close(self) -> None:
         """Unwind the code. Its `finally` blocks start no step."""
-        if self._loop.is_ending:
+        if self._loop.is_closing:
             return
         self._loop.end()
         if self._main.done() and not self._main.cancelled():
@@ -154,11 +156,11 @@ class Program(Recorder):
         advice = "make it a step with @flow or flows.step, or use flows.sleep or flows.timeout"
         return Pause("not-a-step", None, f"{what}, which is not a step; {advice}")
 
-    def _ended(self) -> Ended:
+    def _finished(self) -> Finished:
         try:
-            return Ended(self._main.result(), None, self.stop_record)
+            return Finished(self._main.result(), None, self.stop_record)
         except BaseException as error:  # noqa: BLE001  # of the job, not of this code
-            return Ended(None, error, self.stop_record or self._cause_of(error))
+            return Finished(None, error, self.stop_record or self._cause_of(error))
 
     def _cause_of(self, error: BaseException) -> Record | None:
         """Return the first failure of a step among an error and those that it came from."""
@@ -223,7 +225,7 @@ class Program(Recorder):
         record: Record | None = None,
     ) -> Call:
         """Make a call. With `record`, its result will replace that of an earlier call."""
-        if self._loop.is_ending or self._loop.refused or self._pause:
+        if self._loop.is_closing or self._loop.rejected or self._pause:
             raise Unwind
         place = current_place.get()
         future = self._loop.create_future()
@@ -249,7 +251,7 @@ class Program(Recorder):
     def withdraw(self, call: Call) -> None:
         """Stop waiting for a call, unless it has its result."""
         call.future.cancel()
-        if call.future.cancelled() and not self._loop.is_ending:
+        if call.future.cancelled() and not self._loop.is_closing:
             self.replay.end(call)
             self.withdrawn.append(call)
 

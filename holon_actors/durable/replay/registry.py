@@ -16,7 +16,7 @@ from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.requirements import labels_of, stages_of
 from holon_actors.serving.catalog import Catalog, Flows
 
-__all__ = ["Registry", "named_in"]
+__all__ = ["Registry", "flows_named_in"]
 
 AnyFlow = Flow[Any, Any]
 
@@ -31,7 +31,7 @@ class Registry:
     def __init__(self, flows: Flows = (), labels: Iterable[str] = ()) -> None:
         self.labels = frozenset(labels)
         self.catalog = Catalog(flows)
-        self.lacking: dict[str, list[str]] = {}  # the labels that the engine lacks, by flow
+        self.missing_labels: dict[str, list[str]] = {}  # the labels that the engine lacks, by flow
         self.on_change: Callable[[], None] = lambda: None
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
         self._fallbacks: dict[str, AnyFlow] = {}
@@ -65,8 +65,8 @@ class Registry:
         compiled(flow)
         values.allow_flow(flow)
         self._names.setdefault(flow, name)
-        if lacking := _own_labels(flow) - self.labels:
-            self.lacking[name] = sorted(lacking)
+        if missing_labels := _own_labels(flow) - self.labels:
+            self.missing_labels[name] = sorted(missing_labels)
         else:
             self._runnable.setdefault(name, {})[flow.meta.version] = flow
 
@@ -79,7 +79,7 @@ class Registry:
                 if isinstance(stage.body, ChildBody):
                     self.add_fallback(stage.body.flow)
                 elif stage.meta.durable and not stage.body.parts:
-                    named, starts_children = named_in(stage.body.wrapped_function)
+                    named, starts_children = flows_named_in(stage.body.wrapped_function)
                     pending += named
                     for each in named if starts_children else ():
                         self.add_fallback(each)
@@ -90,7 +90,7 @@ class Registry:
             self._fallbacks.setdefault(flow.meta.name, flow)
 
     @property
-    def offered(self) -> list[list[Any]]:
+    def flow_versions(self) -> list[list[Any]]:
         """The names and versions for the engine's lease."""
         return [[name, each] for name, versions in self._runnable.items() for each in versions]
 
@@ -101,7 +101,7 @@ class Registry:
 
     def is_unknown(self, name: str) -> bool:
         """Return whether no flow is registered under a name."""
-        return name not in self._runnable and name not in self.lacking
+        return name not in self._runnable and name not in self.missing_labels
 
     def name_of(self, flow: object) -> str | None:
         """Return the name under which a flow is registered."""
@@ -131,7 +131,7 @@ def _own_labels(flow: AnyFlow) -> frozenset[str]:
     return given.union(*map(_own_labels, parts))
 
 
-def named_in(function: Any) -> tuple[list[AnyFlow], bool]:
+def flows_named_in(function: Any) -> tuple[list[AnyFlow], bool]:
     """Return the flows that a function refers to, and whether it refers to `flows.child`."""
     code = getattr(function, "__code__", None)
     if code is None:

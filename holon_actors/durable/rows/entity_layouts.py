@@ -73,20 +73,20 @@ class Name(NamedTuple):
         return f"entity {self.type} {self.key!r}"
 
 
-def signals(entity_type: str) -> bytes:
+def timers(entity_type: str) -> bytes:
     """Return the prefix of the signals of a type. Their value is the key of an entity."""
     return b"W" + keys.text(entity_type)
 
 
-def inbox_signals(entity_type: str) -> bytes:
+def inbox_markers(entity_type: str) -> bytes:
     """Return the prefix of the signals that say that an inbox has a row."""
-    return signals(entity_type) + keys.time(0)
+    return timers(entity_type) + keys.time(0)
 
 
 def delivery(to: Name, message: Stored, unique: bytes) -> list[tuple[bytes, bytes]]:
     """Return the rows that put a message into an entity's inbox."""
     key = to.inbox + keys.time(message.sent_at) + unique
-    return [(key, message.packed()), (inbox_signals(to.type) + unique, pack(to.key))]
+    return [(key, message.packed()), (inbox_markers(to.type) + unique, pack(to.key))]
 
 
 def id_rows(key: bytes, used: UsedId, expires_at: float) -> list[tuple[bytes, bytes]]:

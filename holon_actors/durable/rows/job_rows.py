@@ -16,9 +16,9 @@ from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 
-__all__ = ["INBOX_SIGNALS", "JobRows", "child_nonce", "expiry_of"]
+__all__ = ["INBOX_MARKERS", "JobRows", "child_nonce", "expiry_of"]
 
-INBOX_SIGNALS = keys.SIGNALS + keys.time(0)
+INBOX_MARKERS = keys.TIMERS + keys.time(0)
 _INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
 _PRIORITY_ZERO = 2**62
 
@@ -47,24 +47,24 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
         times = (head.wake_at, None if head.stopping else head.deadline)
         if (due := min((at for at in times if at is not None), default=None)) is not None:
             # A little later, so that the rounding of the key cannot make it early.
-            rows[keys.SIGNALS + keys.time(max(due, 0) + 2e-6) + name] = reference
+            rows[keys.TIMERS + keys.time(max(due, 0) + 2e-6) + name] = reference
     return rows
 
 
 class JobRows:
     """A job's head, and the changes that its next write will have."""
 
-    def __init__(self, head: Head, stamp: int = ABSENT) -> None:
+    def __init__(self, head: Head, row_version: int = ABSENT) -> None:
         self.head = head
-        self.stamp = stamp  # of the head row after the last write
+        self.row_version = row_version  # of the head row after the last write
         self.is_changed = False  # there is something to write, apart from the head
-        self.has_signalled = False  # the last write has a signal for another job
+        self.has_sent_message = False  # the last write has a signal for another job
         self._prefix = keys.job(head.id)
-        self._indexed = {} if stamp == ABSENT else _index_rows(head)
-        self._indexed_state = None if stamp == ABSENT else self._state()
+        self._indexed = {} if row_version == ABSENT else _index_rows(head)
+        self._indexed_state = None if row_version == ABSENT else self._state()
         self._rows: dict[bytes, bytes | None] = {}
         self._records: dict[int, Record] = {}
-        self._signals: dict[bytes, None] = {}
+        self._recipients: dict[bytes, None] = {}
 
     @classmethod
     def of(cls, row: Row) -> JobRows:
@@ -100,7 +100,7 @@ class JobRows:
     def send(self, job_id: str, nonce: bytes, suffix: bytes, value: bytes) -> None:
         """Put a message into the inbox of another job."""
         self.put(keys.messages(job_id, nonce) + suffix, value)
-        self._signals[pack(job_id, nonce)] = None
+        self._recipients[pack(job_id, nonce)] = None
 
     def cancel_child(self, record: Record) -> None:
         """Ask the child job of a record to stop."""
@@ -112,13 +112,13 @@ class JobRows:
         """True if rows, or the state of the job, differ from the last write."""
         return self.is_changed or self._state() != self._indexed_state
 
-    def write(self, stamp: int) -> Write:
+    def write(self, row_version: int) -> Write:
         """Return the write for all changes so far, and assume that it will be applied."""
         rows, self._rows = self._rows, {}
         for seq, record in self._records.items():
             rows[self._prefix + b"r" + keys.number(seq)] = record.packed()
-        for at, reference in enumerate(self._signals):
-            rows[INBOX_SIGNALS + keys.number(stamp) + keys.number(at)] = reference
+        for at, reference in enumerate(self._recipients):
+            rows[INBOX_MARKERS + keys.number(row_version) + keys.number(at)] = reference
         if (state := self._state()) != self._indexed_state:
             before, self._indexed, self._indexed_state = (
                 self._indexed,
@@ -127,18 +127,20 @@ class JobRows:
             )
             rows.update({key: None for key in before if key not in self._indexed})
             rows.update({key: new for key, new in self._indexed.items() if before.get(key) != new})
-        self.has_signalled, self.is_changed = bool(self._signals), False
-        self._records, self._signals = {}, {}
-        expected, self.stamp = self.stamp, stamp
+        self.has_sent_message, self.is_changed = bool(self._recipients), False
+        self._records, self._recipients = {}, {}
+        expected, self.row_version = self.row_version, row_version
         puts = [(key, value) for key, value in rows.items() if value is not None]
         deletes = [key for key, value in rows.items() if value is None]
-        return Write(self._prefix + b"h", expected, stamp, self.head.packed(), puts, deletes)
+        return Write(self._prefix + b"h", expected, row_version, self.head.packed(), puts, deletes)
 
-    def deletion(self, stamp: int) -> Write:
+    def deletion(self, row_version: int) -> Write:
         """Return the write that deletes the job with all its rows."""
         prefixes = (self._prefix, keys.inbox(self.head.id, self.head.nonce))
         clears = [(prefix, keys.after(prefix)) for prefix in prefixes]
-        return Write(self._prefix + b"h", self.stamp, stamp, None, (), [*self._indexed], clears)
+        return Write(
+            self._prefix + b"h", self.row_version, row_version, None, (), [*self._indexed], clears
+        )
 
     def _state(self) -> tuple[object, ...]:
         head = self.head

@@ -28,7 +28,7 @@ LISTS = b"l"
 OWNED = b"o"
 QUEUE = b"q"
 SCHEDULES = b"c"
-SIGNALS = b"s"
+TIMERS = b"s"
 
 _TEXT_MAX = 96  # bytes; PostgreSQL limits the size of an index entry
 _NUMBER_MAX = 2**63

@@ -183,6 +183,8 @@ class Lease(Layout):
     process: list[Any] | None  # see `claiming.processes`
     flows: list[list[Any]]  # name and version of those that it may run, in order of registration
     labels: list[str]
-    lacking: list[list[Any]]  # the flows that it may not run, each with the labels that it lacks
+    missing_labels: list[
+        list[Any]
+    ]  # the flows that it may not run, each with the labels that it lacks
     # What other parts announce, by their name: the entities that it hosts, and its schedules.
-    offers: dict[str, Any] = field(default_factory=dict)
+    capabilities: dict[str, Any] = field(default_factory=dict)

@@ -46,8 +46,8 @@ class Peers:
         if self.has(head.flow):
             return ""
         for lease in self.leases:
-            for name, labels in lease.lacking:
+            for name, labels in lease.missing_labels:
                 if name == head.flow:
-                    lacking = ", ".join(labels)
-                    return f"no running engine with flow {name!r} has the labels {lacking}"
+                    missing_labels = ", ".join(labels)
+                    return f"no running engine with flow {name!r} has the labels {missing_labels}"
         return f"flow {head.flow!r} is not registered on any running engine"

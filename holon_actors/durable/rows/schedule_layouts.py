@@ -9,13 +9,15 @@ from holon_actors.durable.rows.layouts import Layout, Lease
 from holon_actors.durable.rows.schedule_times import Times, job_id_of
 
 __all__ = [
-    "OFFER",
+    "SCHEDULING",
     "ScheduleRow",
     "declared_by",
-    "key_of",
+    "schedule_key",
 ]
 
-OFFER = "schedules"  # in `Lease.offers`: the cron expression, interval and time zone, by name
+SCHEDULING = (
+    "schedules"  # in `Lease.capabilities`: the cron expression, interval and time zone, by name
+)
 
 
 @dataclass(slots=True)
@@ -44,12 +46,12 @@ class ScheduleRow(Layout):
         return None if self.last is None else job_id_of(self.name, self.last)
 
 
-def key_of(name: str) -> bytes:
+def schedule_key(name: str) -> bytes:
     """Return the key of a schedule's row."""
     return keys.SCHEDULES + keys.text(name)
 
 
 def declared_by(lease: Lease, name: str) -> Times | None:
     """Return the times with which an engine declares a schedule, if it does."""
-    found = lease.offers.get(OFFER, {}).get(name)
+    found = lease.capabilities.get(SCHEDULING, {}).get(name)
     return None if found is None else Times(*found[:3])

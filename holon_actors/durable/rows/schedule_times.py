@@ -78,16 +78,16 @@ class Times:
         """Return the first time that is later than `time`, if there is one."""
         return next(self.after(time), None)
 
-    def between(self, after: int, until: int, most: int) -> tuple[int, int]:
+    def between(self, after: int, until: int, limit: int) -> tuple[int, int]:
         """Return how many times are later than `after` and at most `until`, and the last of them
-        (else `after`). The times of a cron expression are counted up to `most`.
+        (else `after`). The times of a cron expression are counted up to `limit`.
         """
         if self.every is not None:
             number = max(until // self.every - after // self.every, 0)
             return number, until // self.every * self.every if number else after
         number, last = 0, after
         for time in self.after(after):
-            if time > until or number == most:
+            if time > until or number == limit:
                 break
             number, last = number + 1, time
         while (time_after := self.next_after(last)) is not None and time_after <= until:

@@ -25,28 +25,28 @@ class Plan:
 
 
 def plan(
-    times: Times, catchup: str, *, decided: int, now: int, since: int, room: int = BATCH
+    times: Times, catchup: str, *, decided: int, now: int, since: int, max_jobs: int = BATCH
 ) -> Plan:
-    """Return the plan for the times after `decided`, with at most `room` jobs. This engine has
+    """Return the plan for the times after `decided`, with at most `max_jobs` jobs. This engine has
     declared the schedule `since` then.
     """
     if catchup == "all":
-        jobs = _first(times, decided, now, room)
+        jobs = _first(times, decided, now, max_jobs)
         return Plan(max(jobs, default=decided), jobs)
     due, latest = times.between(decided, now, _COUNTED)
     if not due:
         return Plan(decided)
-    if catchup == "skip" and (not room or latest <= since or _is_late(times, latest, now)):
+    if catchup == "skip" and (not max_jobs or latest <= since or _is_late(times, latest, now)):
         return Plan(latest, (), due)
-    on_time = max(decided, since, now - _ON_TIME) if room > 1 else latest
+    on_time = max(decided, since, now - _ON_TIME) if max_jobs > 1 else latest
     before = min(on_time, latest - 1)
     missed, last_missed = times.between(decided, before, _COUNTED)
-    jobs = _first(times, before, now, room)
+    jobs = _first(times, before, now, max_jobs)
     return Plan(max(jobs, default=last_missed), jobs, missed)
 
 
-def _first(times: Times, after: int, now: int, most: int) -> tuple[int, ...]:
-    return tuple(islice(takewhile(lambda time: time <= now, times.after(after)), most))
+def _first(times: Times, after: int, now: int, limit: int) -> tuple[int, ...]:
+    return tuple(islice(takewhile(lambda time: time <= now, times.after(after)), limit))
 
 
 def _is_late(times: Times, time: int, now: int) -> bool:

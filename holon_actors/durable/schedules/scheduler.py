@@ -16,13 +16,18 @@ from typing import TYPE_CHECKING
 
 from holon_actors.durable.client.new_jobs import NewJob, new_job
 from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.periodic_tasks import Duty
+from holon_actors.durable.connection.periodic_tasks import PeriodicTask
 from holon_actors.durable.connection.store_connection import POLL_S
 from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import OFFER, ScheduleRow, declared_by, key_of
+from holon_actors.durable.rows.schedule_layouts import (
+    SCHEDULING,
+    ScheduleRow,
+    declared_by,
+    schedule_key,
+)
 from holon_actors.durable.rows.schedule_times import SECOND, job_id_of, time_of
 from holon_actors.durable.schedules.planning import BATCH, Plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
@@ -33,11 +38,11 @@ from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import require
 
 if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import Host
+    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["Scheduler", "declare"]
 
-_LOOK_S = 10.0  # the longest sleep, as a clock may be set
+_POLL_INTERVAL_S = 10.0  # the longest sleep, as a clock may be set
 _BATCH_BYTES = 4 << 20
 
 _log = logging.getLogger("holon_actors.durable")
@@ -71,59 +76,68 @@ def _job_at(schedule: Schedule, flow: str, time: int, nonce: bytes) -> NewJob:
 class Scheduler:
     """The schedules of one engine. Each has a duty, so that one that fails delays no other."""
 
-    def __init__(self, host: Host, flows: dict[Schedule, str]) -> None:
-        self._each = [_Declared(host, schedule, flow) for schedule, flow in flows.items()]
+    def __init__(self, runner: JobRunner, flows: dict[Schedule, str]) -> None:
+        self._each = [_Declared(runner, schedule, flow) for schedule, flow in flows.items()]
         self._by_name = {each.name: each for each in self._each}
         for number, each in enumerate(self._each):
-            each.duty = Duty(f"schedule-{number}", partial(each.look, patient=True))
-            host.duties.append(each.duty)
-            host.offers.setdefault(OFFER, {})[each.name] = astuple(each.times)
-            host.report.missed[each.name] = 0
+            each.periodic_task = PeriodicTask(
+                f"schedule-{number}", partial(each.check, retry_config_errors=True)
+            )
+            runner.periodic_tasks.append(each.periodic_task)
+            runner.capabilities.setdefault(SCHEDULING, {})[each.name] = astuple(each.times)
+            runner.report.missed[each.name] = 0
 
     async def start(self) -> None:
         """Store the schedules that are new or have changed."""
-        looks = [each.look(patient=False, fire=False) for each in self._each]
-        for result in await asyncio.gather(*looks, return_exceptions=True):
+        checks = [each.check(retry_config_errors=False, fire=False) for each in self._each]
+        for result in await asyncio.gather(*checks, return_exceptions=True):
             if isinstance(result, BaseException):
                 raise result
 
-    def left(self, head: Head) -> None:
+    def job_unloaded(self, head: Head) -> None:
         """Note a job that has left this engine. The next job of a schedule may wait for it."""
         each = self._by_name.get(head.id.rpartition("@")[0])
         if each is not None and each.is_waiting:
-            each.duty.hurry()
+            each.periodic_task.trigger()
 
 
 class _Declared:
     """One schedule on one engine."""
 
-    duty: Duty
+    periodic_task: PeriodicTask
 
-    def __init__(self, host: Host, schedule: Schedule, flow: str) -> None:
+    def __init__(self, runner: JobRunner, schedule: Schedule, flow: str) -> None:
         self.name, self.times = schedule.name, schedule._times
         self.is_waiting = False  # for the previous job
-        self._host, self._link, self._schedule, self._flow = host, host.link, schedule, flow
+        self._runner, self._connection, self._schedule, self._flow = (
+            runner,
+            runner.connection,
+            schedule,
+            flow,
+        )
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
 
-    async def look(self, *, patient: bool, fire: bool = True) -> float | Idle:
+    async def check(self, *, retry_config_errors: bool, fire: bool = True) -> float | Idle:
         """Do what is due. Returns the seconds until the next look."""
-        ranges = [keys.only(key_of(self.name)), keys.under(keys.LEASES)]
-        snapshot = await self._link.read(ranges, patient=patient)
+        ranges = [keys.only(schedule_key(self.name)), keys.under(keys.LEASES)]
+        snapshot = await self._connection.read(ranges, retry_config_errors=retry_config_errors)
         now, found = time_of(snapshot.now), next(iter(snapshot.rows[0]), None)
         self._since = now if self._since is None else self._since
         leases = Peers.of(snapshot.rows[1], snapshot.now).leases
         declared = [times for each in leases if (times := declared_by(each, self.name))]
-        if self._host.is_draining or (declared and declared[-1] != self.times):
+        if self._runner.is_draining or (declared and declared[-1] != self.times):
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
         row = None if found is None else ScheduleRow.of(found.value)
         if found is None or row is None or (row.times, row.flow) != (self.times, self._flow):
-            await self._link.write(self._definition(found, now), patient=patient)
+            await self._connection.write(
+                self._definition(found, now), retry_config_errors=retry_config_errors
+            )
             return 0.0
         due = self.times.next_after(row.decided)
         if due is None or due > now or not fire:
             due_s = math.inf if due is None else max(due / SECOND - snapshot.now, 1e-3)
-            return Idle(min(due_s, _LOOK_S), due_s)
+            return Idle(min(due_s, _POLL_INTERVAL_S), due_s)
         if len(declared) > 1 and now - SECOND < due <= self._since:
             return POLL_S  # an engine that was running at that time is about to create the job
         return await self._fire(row, found.stamp, now, self._since)
@@ -136,26 +150,33 @@ class _Declared:
             decided = old.decided if old.times == self.times else max(old.decided, now)
             row = replace(row, decided=decided, last=old.last, missed=old.missed)
         expected = ABSENT if found is None else found.stamp
-        return Write(key_of(self.name), expected, self._link.stamp(), row.packed())
+        return Write(
+            schedule_key(self.name), expected, self._connection.new_row_version(), row.packed()
+        )
 
-    async def _fire(self, row: ScheduleRow, stamp: int, now: int, since: int) -> float | Idle:
+    async def _fire(self, row: ScheduleRow, row_version: int, now: int, since: int) -> float | Idle:
         schedule, previous = self._schedule, row.last_job
         self.is_waiting = not schedule.overlap
-        room = BATCH if schedule.overlap else 0 if await self._is_unfinished(previous) else 1
-        self.is_waiting = not room
+        max_jobs = BATCH if schedule.overlap else 0 if await self._is_unfinished(previous) else 1
+        self.is_waiting = not max_jobs
         planned = plan(
-            self.times, schedule.catchup, decided=row.decided, now=now, since=since, room=room
+            self.times,
+            schedule.catchup,
+            decided=row.decided,
+            now=now,
+            since=since,
+            max_jobs=max_jobs,
         )
-        if planned.until > row.decided and not await self._write(row, stamp, planned):
+        if planned.until > row.decided and not await self._write(row, row_version, planned):
             return 0.0
         if planned.missed:
             reason = (
                 "the engine was not running, or was late"
-                if room
+                if max_jobs
                 else f"job {previous!r} is unfinished"
             )
-            self._host.report.missed_times(self.name, planned.missed, reason)
-        if room:
+            self._runner.report.missed_times(self.name, planned.missed, reason)
+        if max_jobs:
             return 0.0
         waiting = self.times.next_after(max(planned.until, self._logged))
         if waiting is not None and waiting <= now:
@@ -166,45 +187,51 @@ class _Declared:
         return Idle(POLL_S, math.inf if following is None else (following - now) / SECOND)
 
     async def _is_unfinished(self, job_id: str | None) -> bool:
-        (row,) = await self._link.get([keys.head(job_id)], patient=True) if job_id else [None]
+        (row,) = (
+            await self._connection.get([keys.head(job_id)], retry_config_errors=True)
+            if job_id
+            else [None]
+        )
         return row is not None and Head.of(row.value).status not in (*FINISHED, "paused")
 
     async def _write(self, row: ScheduleRow, expected: int, planned: Plan) -> bool:
         """Store a plan, or its first jobs if they are large. Returns whether it was applied."""
-        link, stamp = self._link, self._link.stamp()
-        puts, times = await self._job_rows(planned.jobs, stamp)
+        connection, row_version = self._connection, self._connection.new_row_version()
+        puts, times = await self._job_rows(planned.jobs, row_version)
         row = replace(
             row,
             decided=planned.until if times == planned.jobs else times[-1],
             last=max(times, default=row.last),
             missed=row.missed + planned.missed,
         )
-        write = Write(key_of(self.name), expected, stamp, row.packed(), puts)
-        is_applied = await link.write(write, patient=True)
+        write = Write(schedule_key(self.name), expected, row_version, row.packed(), puts)
+        is_applied = await connection.write(write, retry_config_errors=True)
         if puts:
-            self._host.poll_soon()
+            self._runner.poll_soon()
         return is_applied
 
     async def _job_rows(
-        self, times: Sequence[int], stamp: int
+        self, times: Sequence[int], row_version: int
     ) -> tuple[list[tuple[bytes, bytes]], tuple[int, ...]]:
         """Return the rows of the jobs for the first times, and those times. A job that somebody has
         submitted under the id of a time stays as it is.
         """
-        link, size = self._link, 0
+        connection, size = self._connection, 0
         puts: list[tuple[bytes, bytes]] = []
         heads = [keys.head(job_id_of(self.name, time)) for time in times]
-        taken = await link.get(heads, patient=True)
+        taken = await connection.get(heads, retry_config_errors=True)
         for at, time in enumerate(times):
             if size > _BATCH_BYTES:
                 return puts, tuple(times[:at])
             if taken[at] is None:
                 # Without the trace of whatever has woken this duty.
-                job = self._host.context.copy().run(
-                    _job_at, self._schedule, self._flow, time, link.rng.randbytes(16)
+                job = self._runner.context.copy().run(
+                    _job_at, self._schedule, self._flow, time, connection.rng.randbytes(16)
                 )
-                job.schedule(link.ordered(link.in_seconds(0)), timeout_s=self._schedule.timeout)
-                write = job.write(stamp)
+                job.schedule(
+                    connection.ordered(connection.in_seconds(0)), timeout_s=self._schedule.timeout
+                )
+                write = job.write(row_version)
                 puts += [(write.key, job.head.packed()), *write.puts]
                 size += len(job.given.value)
         return puts, tuple(times)

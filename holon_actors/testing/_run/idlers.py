@@ -67,7 +67,7 @@ class Idlers:
         now = self._clock()
         if now - self._changed_at < _QUIET_S + abs(took_s) or not self._is_well(NODE.get()):
             return None  # `took_s` is negative if the node's clock was set back
-        parked_s = min([idle.most_s, *(at - now for at in self._times(idle))]) - idle.delay_s
+        parked_s = min([idle.max_idle_s, *(at - now for at in self._times(idle))]) - idle.delay_s
         if parked_s <= idle.delay_s:
             return None
         parked = _Parked(self, idle, wake, now)

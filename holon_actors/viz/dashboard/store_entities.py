@@ -8,26 +8,26 @@ from dataclasses import asdict
 from typing import Any
 
 from holon_actors.durable.admin import dead_letters, entity_queries
-from holon_actors.durable.admin.job_views import COUNT_MAX, shown
+from holon_actors.durable.admin.job_views import COUNT_MAX, json_text
 from holon_actors.durable.admin.plain_values import Plain
-from holon_actors.durable.connection.store_connection import StoreLink
+from holon_actors.durable.connection.store_connection import StoreConnection
 
 __all__ = ["entities", "entity", "letters", "types"]
 
 PAGE = 50
 
 
-async def types(link: StoreLink) -> dict[str, Any]:
+async def types(connection: StoreConnection) -> dict[str, Any]:
     """Return the entity types."""
-    found = await entity_queries.entity_types(link, COUNT_MAX)
+    found = await entity_queries.entity_types(connection, COUNT_MAX)
     return {"types": [asdict(each) for each in found], "count_max": COUNT_MAX}
 
 
 async def entities(
-    link: StoreLink, entity_type: str, prefix: str, after: str | None
+    connection: StoreConnection, entity_type: str, prefix: str, after: str | None
 ) -> dict[str, Any]:
     """Return a page of the entities of a type."""
-    found = await entity_queries.list_entities(link, entity_type, prefix, after, PAGE + 1)
+    found = await entity_queries.list_entities(connection, entity_type, prefix, after, PAGE + 1)
     return {
         "entities": [asdict(each) for each in found[:PAGE]],
         "next": found[PAGE - 1].key if len(found) > PAGE else None,
@@ -35,17 +35,22 @@ async def entities(
 
 
 async def entity(
-    link: StoreLink, entity_type: str, key: str, before: int | None, *, with_values: bool
+    connection: StoreConnection,
+    entity_type: str,
+    key: str,
+    before: int | None,
+    *,
+    with_values: bool,
 ) -> dict[str, Any]:
     """Return an entity, with the events of its history below the number `before`, newest first."""
-    found = await entity_queries.describe_entity(link, entity_type, key)
+    found = await entity_queries.describe_entity(connection, entity_type, key)
     last = found.events if before is None else max(min(before - 1, found.events), 0)
     first = max(last - PAGE, 0)
-    history = await entity_queries.read_history(link, entity_type, key, first, last - first)
+    history = await entity_queries.read_history(connection, entity_type, key, first, last - first)
     return {
         "exists": found.exists,
         "version": found.version,
-        "state": shown(found.state) if with_values and found.version else None,
+        "state": json_text(found.state) if with_values and found.version else None,
         "owner": found.owner and asdict(found.owner),
         "failure": found.failure and asdict(found.failure),
         "reminders": [
@@ -67,9 +72,11 @@ async def entity(
     }
 
 
-async def letters(link: StoreLink, after: str | None, *, with_values: bool) -> dict[str, Any]:
+async def letters(
+    connection: StoreConnection, after: str | None, *, with_values: bool
+) -> dict[str, Any]:
     """Return a page of the dead letters, oldest first."""
-    found = await dead_letters.list_letters(link, PAGE + 1, after)
+    found = await dead_letters.list_dead_letters(connection, PAGE + 1, after)
     copied = ("id", "time", "type", "key", "kind", "attempts", "error", "traceback", "job", "flow")
     return {
         "letters": [
@@ -81,4 +88,4 @@ async def letters(link: StoreLink, after: str | None, *, with_values: bool) -> d
 
 
 def _message(message: Plain, with_values: bool) -> dict[str, Any]:
-    return {"class": message.type, "value": shown(message.value) if with_values else None}
+    return {"class": message.type, "value": json_text(message.value) if with_values else None}

@@ -16,7 +16,7 @@ from typing import Any
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.admin import job_views
-from holon_actors.durable.admin.dead_letters import replay_letters
+from holon_actors.durable.admin.dead_letters import replay_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
 from holon_actors.durable.client.job_store import JobStore
@@ -92,7 +92,7 @@ class _Views:
             async with asyncio.timeout(_REQUEST_S):
                 return about | await work()
         except TimeoutError:
-            reason = self._jobs.link.failure or f"no response within {_REQUEST_S:g} s"
+            reason = self._jobs.connection.failure or f"no response within {_REQUEST_S:g} s"
             return about | {"unreachable": reason + advice}
         except (HolonError, CodecError, ValueError) as error:
             return about | {"error": str(error)}
@@ -134,7 +134,7 @@ async def _job(jobs: JobStore, query: Query, with_values: bool) -> Data:
     window = Window(_number(query, "start"), _number(query, "end"), only, query.get("name", ""))
     return {
         "job": await job_views.details(jobs, job_id, with_values=with_values),
-        "timeline": await read_timeline(jobs.link, job_id, window),
+        "timeline": await read_timeline(jobs.connection, job_id, window),
     }
 
 
@@ -149,16 +149,18 @@ async def _step(jobs: JobStore, query: Query, with_values: bool) -> Data:
 
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
     entity_type, prefix = query.get("type", ""), query.get("prefix", "")
-    return await store_entities.entities(jobs.link, entity_type, prefix, query.get("after"))
+    return await store_entities.entities(jobs.connection, entity_type, prefix, query.get("after"))
 
 
 async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
     name, before = (query.get("type", ""), query.get("key", "")), _number(query, "after")
-    return await store_entities.entity(jobs.link, *name, before, with_values=with_values)
+    return await store_entities.entity(jobs.connection, *name, before, with_values=with_values)
 
 
 async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    return await store_entities.letters(jobs.link, query.get("after"), with_values=with_values)
+    return await store_entities.letters(
+        jobs.connection, query.get("after"), with_values=with_values
+    )
 
 
 _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
@@ -169,7 +171,7 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
     "step": _step,
     "engines": lambda jobs, *_: job_views.engines(jobs),
     "schedules": lambda jobs, *_: job_views.schedules(jobs),
-    "types": lambda jobs, *_: store_entities.types(jobs.link),
+    "types": lambda jobs, *_: store_entities.types(jobs.connection),
     "entities": _entities,
     "entity": _entity,
     "letters": _letters,
@@ -191,7 +193,7 @@ async def _carry_out(jobs: JobStore, command: Any) -> Data:
         case {"do": "event", "id": str(job_id), "name": str(name), "value": str(text)}:
             return await _send_event(jobs, job_id, name, text, command.get("key"))
         case {"do": "replay", "id": str(letter_id)}:
-            if not await replay_letters(jobs.link, [letter_id]):
+            if not await replay_dead_letters(jobs.connection, [letter_id]):
                 raise ValueError("the dead letter has already been replayed or deleted")
             return {"message": "The dead letter is replayed."}
     raise ValueError("not a valid command")

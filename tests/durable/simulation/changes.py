@@ -158,8 +158,8 @@ class _Run:
 
     async def _predicted(self, code):
         async with Engine() as engine:
-            link, head = self.client._jobs.link, self.referee.heads["job"]
-            return await check_job(link, engine, code, head, copy_context())
+            connection, head = self.client._jobs.connection, self.referee.heads["job"]
+            return await check_job(connection, engine, code, head, copy_context())
 
     async def run(self):
         stages = [*map(self._stage, range(self.pick(2, 3, 5))), Stage(("last",))]

@@ -77,8 +77,8 @@ class Cluster:
             await asyncio.sleep(every_s * self.pick(0.3, 1, 2))
             for node, engine in self.engines.items():
                 if self.sim.nodes[node] == "up" and engine.state == "running":
-                    for run in tuple(engine._host.runs.values()):
-                        engine._host.context.copy().run(run.release)
+                    for run in tuple(engine._runner.runs.values()):
+                        engine._runner.context.copy().run(run.release)
 
     async def _crash(self, node, seconds):
         self.sim.crash(node)

@@ -138,7 +138,7 @@ async def failover(sim):
     assert await ref.ask(Order("add", "before")) == 1
     await asyncio.sleep(sim.draw("until the fault", 100) / 100)
     head = EntityHead.of(sim.store().table.rows[Name(target.type, target.key).head].value)
-    (owner,) = (node for node in nodes if hosts.engines[node]._host.id == head.owner)
+    (owner,) = (node for node in nodes if hosts.engines[node]._runner.id == head.owner)
     hosts.pick(sim.crash, sim.pause, sim.busy, sim.network.isolate)(owner)
     assert await ref.ask(Order("add", "after"), timeout=LEASE_S + 2) == 2
     await sim.calm()
@@ -214,7 +214,7 @@ class _Run:
                 self.tasks.append((loop.create_task(call(engine)), None))
             else:
                 engine = hosts.engines[node]
-                task = loop.create_task(call(engine), context=engine._host.context.copy())
+                task = loop.create_task(call(engine), context=engine._runner.context.copy())
                 self.tasks.append((task, engine))
             await asyncio.sleep(self.pick(0.001, 0.05, 0.2, 0.5))
 

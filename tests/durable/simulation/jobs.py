@@ -47,7 +47,7 @@ async def takeover(sim):
         referee.stored.add(repr(at))
         await cluster.client.submit("job", at)
     await asyncio.sleep(0.3 + sim.draw("until the crash", 200) / 100)
-    engines = {engine._host.id: node for node, engine in cluster.engines.items()}
+    engines = {engine._runner.id: node for node, engine in cluster.engines.items()}
     owners = [head.owner for head in referee.unfinished if head.owner is not None]
     dead = cluster.pick(*owners or engines)
     sim.crash(engines[dead])

@@ -35,7 +35,9 @@ class _StoreOfEngine:
         self._store, self._writers = store, writers
 
     async def commit(self, writes):
-        self._writers.update(dict.fromkeys((write.stamp for write in writes), self.engine._host.id))
+        self._writers.update(
+            dict.fromkeys((write.stamp for write in writes), self.engine._runner.id)
+        )
         return await self._store.commit(writes)
 
 
@@ -159,7 +161,7 @@ class Referee(logging.Handler):
     @contextmanager
     def running(self, name, value):
         """Surround the code of a step."""
-        step = current_engine.get()._host.id, flows.current_call().job_id, name
+        step = current_engine.get()._runner.id, flows.current_call().job_id, name
         self._check_start(*step, value)
         self._running.append(step)
         self._check_others(*step)

@@ -265,7 +265,7 @@ async def test_a_drain_lets_the_step_in_flight_finish_and_starts_no_other(tmp_pa
         await send("POST /both", json=1, headers=key)
         await until(lambda: ran)
         draining = asyncio.ensure_future(send.server.drain())
-        await until(lambda: send.server._jobs.durable._host.is_draining)
+        await until(lambda: send.server._jobs.durable._runner.is_draining)
         may_end.set()
         await draining
     assert ran == [1]
