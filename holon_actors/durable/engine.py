@@ -204,7 +204,10 @@ class DurableEngine(JobClient):
         await self._find_steps(engine)
         jobs = JobStore(self._store, self._retention_s, context)
         runner = self._runner = JobRunner(
-            *(jobs.connection, self._registry, engine, context),
+            jobs.connection,
+            self._registry,
+            engine,
+            context,
             max_concurrency=self.max_concurrency,
             lease_s=self._lease_s,
             retention_s=self._retention_s,
@@ -227,7 +230,9 @@ class DurableEngine(JobClient):
         async with jobs.connection.time_limit():
             await runner.leases.renew(retry_config_errors=False)
             await scheduler.start()
-        jobs.runner, self._own_jobs, self._pid = runner, jobs, os.getpid()
+        jobs.runner = runner
+        self._own_jobs = jobs
+        self._pid = os.getpid()
         first_work = runner.spawn(_first_work(runner))
         await asyncio.wait([first_work], timeout=min(_FIRST_WORK_S, self._lease_s / 4))
         first_work.cancel()

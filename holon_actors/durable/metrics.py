@@ -100,8 +100,14 @@ DEAD_LETTERS = Metric(
 )
 
 METRICS = (
-    *(JOBS, OLDEST_DUE, FINISHED_JOBS, PAUSED, INVALID_EVENTS, MISSED),
-    *(COMMIT_SECONDS, UNAVAILABLE),
+    JOBS,
+    OLDEST_DUE,
+    FINISHED_JOBS,
+    PAUSED,
+    INVALID_EVENTS,
+    MISSED,
+    COMMIT_SECONDS,
+    UNAVAILABLE,
 )
 ENTITY_METRICS = (ACTIVE, TURNS, NEW_DEAD_LETTERS, DEAD_LETTERS)
 
@@ -114,7 +120,9 @@ class EngineMetrics:
     def __init__(self, runner: JobRunner, jobs: JobStore, entities: Entities) -> None:
         self._entities = entities
         self._dead_letters: int | None = None
-        self._runner, self._jobs, self._connection = runner, jobs, runner.connection
+        self._runner = runner
+        self._jobs = jobs
+        self._connection = runner.connection
         self._commits = [0] * (len(BOUNDS_S) + 1)
         self._commit_s = 0.0
         self._counts: dict[tuple[str, str], int] = {}
@@ -130,13 +138,15 @@ class EngineMetrics:
 
     def read(self, readings: Readings) -> None:
         """Add the current values."""
-        was_idle, self._read_at = self._read_at is None, self._connection.local_time()
+        was_idle = self._read_at is None
+        self._read_at = self._connection.local_time()
         if was_idle:
             self._connection.loop.call_soon_threadsafe(
                 self._periodic_task.trigger, context=self._runner.context
             )
         readings.declare(*METRICS)
-        report, names = self._runner.report, self._runner.registry.catalog.names
+        report = self._runner.report
+        names = self._runner.registry.catalog.names
         # A counter that starts at 0 shows its first increase.
         finished: dict[tuple[str, str], int] = {
             (name, status): 0 for name in names for status in sorted(FINISHED)
@@ -175,7 +185,9 @@ class EngineMetrics:
     async def _refresh(self) -> float | Idle:
         started = self._connection.local_time()
         if self._read_at is None or started - self._read_at > _UNREAD_S:
-            self._read_at, self._counts, self._ages = None, {}, {}
+            self._read_at = None
+            self._counts = {}
+            self._ages = {}
             self._dead_letters = None
             return Idle(_UNREAD_S)
         self._counts = await self._count()
@@ -205,7 +217,8 @@ class EngineMetrics:
     async def _find_ages(self) -> dict[str, float]:
         """Look at the first jobs in the queue of each flow, version and priority."""
         known = {keys.queue(name): name for name in self._runner.registry.catalog.names}
-        ages, start = dict.fromkeys(known.values(), 0.0), keys.QUEUE
+        ages = dict.fromkeys(known.values(), 0.0)
+        start = keys.QUEUE
         for _ in range(_QUEUE_READS):
             wanted = Range(start, keys.after(keys.QUEUE), _QUEUE_PAGE)
             snapshot = await self._connection.read([wanted], retry_config_errors=True)

@@ -108,10 +108,12 @@ class ServedJobs:
         """Start the `DurableEngine` if it is new, with its steps on `engine`."""
         if not isinstance(self._store, DurableEngine) and self.durable.state != "new":
             self.durable = DurableEngine(self._store)  # an ASGI application starts again
-        durable, served = self.durable, list(flows)
+        durable = self.durable
+        served = list(flows)
         if durable.state in ("draining", "closed"):
             raise EngineClosed("durable", durable.state)
-        self._has_drained, self._loop = False, asyncio.get_running_loop()
+        self._has_drained = False
+        self._loop = asyncio.get_running_loop()
         if durable.state == "new":
             _users.setdefault(durable, _Users())
         users = self._users = _users.get(durable)
@@ -128,7 +130,8 @@ class ServedJobs:
 
     async def add(self, flows: Iterable[ServedFlow]) -> None:
         """Run jobs of the durable ones among some flows, and open the resources of their steps."""
-        durable, added = self.durable, self._register(flows)
+        durable = self.durable
+        added = self._register(flows)
         if added and self._users is not None:
             async with self._users.starting:
                 if durable._runner is None:  # it has had no flows so far
@@ -144,7 +147,8 @@ class ServedJobs:
         await prepare_steps(durable._runner.engine, runnable, registry.labels)
 
     def _register(self, flows: Iterable[ServedFlow]) -> list[AnyFlow]:
-        registry, added = self.durable._registry, []
+        registry = self.durable._registry
+        added = []
         only_submits = self._users is None and self.durable._runner is None
         for served in (each for each in flows if is_durable(each.flow)):
             flow = served.flow
@@ -168,7 +172,8 @@ class ServedJobs:
 
     async def drain(self, timeout: float) -> None:
         """Release the jobs if no other server uses the engine, and end the waits of calls."""
-        users, runner = self._users, self.durable._runner
+        users = self._users
+        runner = self.durable._runner
         try:
             if users is not None:
                 users.serving.discard(self)
@@ -213,7 +218,9 @@ class ServedJobs:
 
     async def answer(self, call: Call, served: ServedFlow, data: Any, wait_s: float) -> Answer:
         """Store the job of a call, and wait for it. See `Call.job_wait`."""
-        flow, key, jobs = served.flow, call.idempotency_key, self.durable._jobs
+        flow = served.flow
+        key = call.idempotency_key
+        jobs = self.durable._jobs
         job_id = call.job_id or (jobs.connection.rng.randbytes(16).hex() if key is None else None)
         job_id = job_id or job_id_of(call.caller, key)
         try:
@@ -238,7 +245,8 @@ class ServedJobs:
         """Return the head of the stored job, or the error. A write may be applied after its caller
         has got an error, so a call that cannot name its job again writes nothing during an outage.
         """
-        jobs, job_id = self.durable._jobs, job.head.id
+        jobs = self.durable._jobs
+        job_id = job.head.id
         is_named = call.job_id is not None or call.idempotency_key is not None
         timeout_s = inf if call.job_id or call.timeout is None else call.timeout
         limit_s = max(timeout_s, _STORING_MIN_S) if timeout_s < UNAVAILABLE_S else None

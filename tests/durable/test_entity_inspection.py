@@ -25,7 +25,7 @@ async def test_types_have_their_counts_without_entities_that_were_only_read(worl
     assert [(host.version, host.status) for host in account.hosts] == [(1, "running")]
     assert account.hosts[0].address.startswith("sim://")
     assert cart == entity_queries.TypeInfo("Cart", 0, 1, [])
-    assert (await entity_queries.entity_types(connection, most=2))[0].count == 2
+    assert (await entity_queries.entity_types(connection, limit=2))[0].count == 2
 
 
 @simulated
@@ -39,7 +39,7 @@ async def test_keys_are_listed_by_prefix_and_in_pages(world):
     async def listed(prefix):
         found = []
         while page := await entity_queries.list_entities(
-            connection, "Account", prefix, found[-1] if found else None, most=2
+            connection, "Account", prefix, found[-1] if found else None, limit=2
         ):
             found += [each.key for each in page]
         return sorted(found)

@@ -92,10 +92,8 @@ async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -
     """
 
     def rows_of(letter: DeadLetter) -> list[tuple[bytes, bytes]]:
-        now, unique = (
-            connection.ordered(connection.now()),
-            keys.number(connection.new_row_version()),
-        )
+        now = connection.ordered(connection.now())
+        unique = keys.number(connection.new_row_version())
         if letter.kind == "job":
             return [(entity_layouts.OUTBOX + keys.time(now) + unique, letter.content)]
         stored = Stored.of(letter.content)
@@ -115,7 +113,8 @@ async def _remove(
     ids: Sequence[str],
     rows_of: Callable[[DeadLetter], list[tuple[bytes, bytes]]],
 ) -> list[str]:
-    wanted, removed = [_key_of(each) for each in dict.fromkeys(ids)], []
+    wanted = [_key_of(each) for each in dict.fromkeys(ids)]
+    removed = []
     for at in range(0, len(wanted), _PAGE):
         async with connection.time_limit():
             writes = [
@@ -147,12 +146,26 @@ def _key_of(letter_id: str) -> bytes:
 
 def _info_of(row: Row) -> DeadLetterInfo:
     letter = DeadLetter.of(row.value)
-    common = (_id_of(row.key), letter.at, letter.type, letter.key, letter.kind, letter.attempts)
-    error = error_text(letter.error), error_traceback(letter.error)
+    head = sender = None
     if letter.kind == "job":
         submitted = Submitted.of(letter.content)
-        head, given = Head.of(submitted.head), JobInput.of(submitted.given)
-        return DeadLetterInfo(*common, *error, plain_of(given.value), job=head.id, flow=head.flow)
-    stored = Stored.of(letter.content)
-    sender = Name(*stored.sender) if stored.sender else None
-    return DeadLetterInfo(*common, *error, plain_message(stored), sender)
+        head = Head.of(submitted.head)
+        message = plain_of(JobInput.of(submitted.given).value)
+    else:
+        stored = Stored.of(letter.content)
+        sender = Name(*stored.sender) if stored.sender else None
+        message = plain_message(stored)
+    return DeadLetterInfo(
+        id=_id_of(row.key),
+        time=letter.at,
+        type=letter.type,
+        key=letter.key,
+        kind=letter.kind,
+        attempts=letter.attempts,
+        error=error_text(letter.error),
+        traceback=error_traceback(letter.error),
+        message=message,
+        sender=sender,
+        job=None if head is None else head.id,
+        flow=None if head is None else head.flow,
+    )

@@ -201,7 +201,8 @@ async def entity_types(connection: StoreConnection, limit: int | None = None) ->
 
 async def _types_under(connection: StoreConnection, prefix: bytes) -> dict[bytes, str]:
     """Return the types that have rows under a prefix, by their part of a key."""
-    found, start = {}, prefix
+    found = {}
+    start = prefix
     while rows := (await _read(connection, [Range(start, keys.after(prefix), 1)])).rows[0]:
         start = keys.with_next_text(rows[0].key, prefix)
         part = start[len(prefix) :]
@@ -253,8 +254,16 @@ async def list_entities(
         for head in (EntityHead.of(row.value) for row in rows):
             owner = head.owner if head.owner in engines else None
             if head.key.startswith(prefix) and (owner or not head.is_empty):
-                rest = head.events, head.wake_at, head.failure[3] if head.failure else None
-                found.append(EntityInfo(head.type, head.key, head.version, owner, *rest))
+                info = EntityInfo(
+                    type=head.type,
+                    key=head.key,
+                    version=head.version,
+                    owner=owner,
+                    events=head.events,
+                    wake_at=head.wake_at,
+                    error=head.failure[3] if head.failure else None,
+                )
+                found.append(info)
         start = rows[-1].key + b"\x00" if len(rows) == page.limit else wanted.end
     return found[:limit]
 
@@ -319,7 +328,9 @@ async def check_states(
     """Read all stored states as if `classes` were the only code. It runs their `upgrade`, but no
     hook and no handler. Raises `ConfigError` for an invalid class.
     """
-    kinds, checked, problems = types_of(classes), 0, list[StateProblem]()
+    kinds = types_of(classes)
+    checked = 0
+    problems = list[StateProblem]()
     for each in await entity_types(connection):
         if each.type in kinds:
             of_type = await _check_type(connection, kinds[each.type])
@@ -333,7 +344,8 @@ async def check_states(
 
 
 async def _check_type(connection: StoreConnection, kind: EntityType) -> StateReport:
-    page, checked = keys.under(HEADS + keys.text(kind.name), _PAGE), 0
+    page = keys.under(HEADS + keys.text(kind.name), _PAGE)
+    checked = 0
     problems: list[StateProblem] = []
     while rows := (await _read(connection, [page])).rows[0]:
         heads = [head for row in rows if (head := EntityHead.of(row.value)).version]
@@ -352,7 +364,8 @@ async def _check_large(
 ) -> list[StateProblem | None]:
     """Read the heads again, as a state and its version must be of the same moment."""
     ranges = [keys.only(key) for name in names for key in (name.head, name.large_state)]
-    rows, found = (await _read(connection, ranges)).rows, []
+    rows = (await _read(connection, ranges)).rows
+    found = []
     for heads, large in zip(rows[::2], rows[1::2], strict=True):
         if heads and (head := EntityHead.of(heads[0].value)).version:
             found.append(_problem_of(kind, head, large[0].value if large else head.state))

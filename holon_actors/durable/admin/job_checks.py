@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.host.checking import check_job
+from holon_actors.durable.replay.matching import Pause
 from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, unpack
@@ -74,7 +75,8 @@ async def check_jobs(
 
     Raises `StoreUnavailable`, and `ConfigError` if the store does not exist or cannot be used.
     """
-    served, schedules = list(Catalog(flows)), list(schedules)
+    served = list(Catalog(flows))
+    schedules = list(schedules)
     all_flows = [each.flow for each in served] + [each.flow for each in schedules]
     registry = Registry((), {label for flow in all_flows for label in labels_of(flow)})
     for each in served:
@@ -83,7 +85,9 @@ async def check_jobs(
         registry.adopt(schedule.flow, schedule.name)
     registry.find_fallbacks()
     opened = store_at(store, create=False)
-    jobs, checked, problems = JobStore(opened, 0.0), 0, list[JobProblem]()
+    jobs = JobStore(opened, 0.0)
+    checked = 0
+    problems = list[JobProblem]()
     try:
         async with Engine() as engine, aclosing(_unfinished(jobs)) as pages:
             async for heads in pages:
@@ -105,7 +109,8 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
     starts = [keys.listed(status) for status in _UNFINISHED]
     names = {each[len(start) :] for each in lists for start in starts if each.startswith(start)}
     for name in sorted(names):
-        prefixes, after = [start + name for start in starts], b""
+        prefixes = [start + name for start in starts]
+        after = b""
         while True:
             async with connection.time_limit():
                 found = await connection.read(
@@ -150,9 +155,18 @@ async def _check_page(
 async def _problem_of(
     connection: StoreConnection, engine: Engine, registry: Registry, head: Head
 ) -> JobProblem | None:
-    job = head.id, head.flow, head.version, head.status
     flow = registry.flow_of(head, Peers())
-    if flow is None:
-        return JobProblem(*job, "flow-missing", None, f"there is no flow {head.flow!r}")
-    pause = await check_job(connection, engine, flow, head, copy_context())
-    return None if pause is None else JobProblem(*job, pause.reason, pause.step, pause.detail)
+    pause: Pause | None = Pause("flow-missing", None, f"there is no flow {head.flow!r}")
+    if flow is not None:
+        pause = await check_job(connection, engine, flow, head, copy_context())
+    if pause is None:
+        return None
+    return JobProblem(
+        id=head.id,
+        flow=head.flow,
+        version=head.version,
+        status=head.status,
+        reason=pause.reason,
+        step=pause.step,
+        detail=pause.detail,
+    )

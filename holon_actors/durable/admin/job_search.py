@@ -38,7 +38,8 @@ class Search:
 
     def matches(self, head: Head) -> bool:
         """Return whether a job is one of those."""
-        has_status, has_flow = self.status in (None, head.status), self.flow in (None, head.flow)
+        has_status = self.status in (None, head.status)
+        has_flow = self.flow in (None, head.flow)
         return has_status and has_flow and head.id.startswith(self.prefix)
 
 
@@ -73,7 +74,9 @@ async def _lists(jobs: JobStore, search: Search) -> list[bytes]:
 
 
 async def _newest(jobs: JobStore, search: Search) -> Found:
-    prefixes, after, limit = await _lists(jobs, search), search.after, search.limit
+    prefixes = await _lists(jobs, search)
+    after = search.after
+    limit = search.limit
     ranges = [Range(p, p + after if after else keys.after(p), limit + 1, True) for p in prefixes]
     lists = [
         [(row.key[len(prefix) :], row.value) for row in rows]
@@ -105,7 +108,8 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
     escaped = raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01")
     every_job = keys.job("")[:-1]
     start, end, *_ = keys.under(every_job + escaped)
-    heads, last = list[Head](), search.after
+    heads = list[Head]()
+    last = search.after
     for _ in range(TESTED_MAX):
         rest = Range(max(start, last + b"\xff") if last else start, end, 1)
         (rows,) = (await jobs.connection.read([rest])).rows

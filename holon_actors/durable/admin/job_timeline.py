@@ -68,7 +68,8 @@ async def _read_window(
     connection: StoreConnection, prefix: bytes, window: Window
 ) -> tuple[list[Record], bool]:
     """Return the records in order, and whether there are more in the direction of reading."""
-    is_reverse, size = window.start is None, _SCAN if window.is_filtered else window.limit + 1
+    is_reverse = window.start is None
+    size = _SCAN if window.is_filtered else window.limit + 1
     start = prefix + keys.number(window.start or 0)
     has_end = is_reverse and window.end is not None
     end = prefix + keys.number(window.end or 0) if has_end else keys.after(prefix)
@@ -88,7 +89,8 @@ async def _attempts(
     """Return the number of each record's last attempt. The attempts of a `retry` are records with
     one key, so the others are read only if a record repeats a call.
     """
-    counted, found = Counter[str](), {record.seq: record.attempts for record in records}
+    counted = Counter[str]()
+    found = {record.seq: record.attempts for record in records}
     repeated = [each for each in records if each.number and each.kind in ("step", "event", "child")]
     wanted = {each.key for each in repeated}
 

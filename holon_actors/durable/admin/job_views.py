@@ -189,7 +189,8 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
     snapshot = await jobs.connection.read([keys.under(keys.LEASES)])
     leases = Peers(Lease.of(row.value) for row in snapshot.rows[0]).leases
     owned = [keys.under(keys.owned(lease.engine), COUNT_MAX) for lease in leases]
-    counts, hosts = (await jobs.connection.read([], owned)).counts, Hosts(leases).by_engine
+    counts = (await jobs.connection.read([], owned)).counts
+    hosts = Hosts(leases).by_engine
     found = []
     for lease, count in zip(leases, counts, strict=True):
         host = hosts.get(lease.engine)

@@ -34,7 +34,8 @@ class Plain(NamedTuple):
 def plain_of(data: bytes) -> Plain:
     """Return a stored value. If it cannot be decoded, a text says why."""
     try:
-        value, name = values.load_plain(data, allow_nan=True), record_name(data[2:])
+        value = values.load_plain(data, allow_nan=True)
+        name = record_name(data[2:])
     except CodecError as error:
         return Plain(None, f"<{error}>")
     return Plain(name and name.rpartition(".")[2], value)

@@ -42,7 +42,8 @@ class Leases:
         self.peers = Peers()
         self.lease_s = lease_s
         self.finished_steps: set[str] = set()  # their names, since the last renewal
-        self._runner, self._connection = runner, runner.connection
+        self._runner = runner
+        self._connection = runner.connection
         self._process = None if is_simulated(runner.connection.loop) else processes.this_process()
         self._row_version = ABSENT
         self._started_at: float | None = None
@@ -72,7 +73,8 @@ class Leases:
 
     async def renew(self, *, retry_config_errors: bool = True) -> float | Idle:
         """Write the lease. Returns the seconds until the next renewal."""
-        connection, key = self._connection, keys.lease(self._runner.id)
+        connection = self._connection
+        key = keys.lease(self._runner.id)
         async with self._lock:
             while True:
                 if self._row_version == ABSENT:
@@ -91,12 +93,15 @@ class Leases:
                 self.note_outage()
             if not self.is_held:
                 self._runner.poll_soon()
-            self._row_version, self._renewed_at, self._is_missing = write.stamp, started, False
+            self._row_version = write.stamp
+            self._renewed_at = started
+            self._is_missing = False
         delay_s = self.lease_s / _RENEWALS - (connection.local_time() - started)
         return Idle(delay_s, renewal=Renewal(key, self._note_renewal)) if delay_s > 0 else 0.0
 
     def _warn_of_expiry(self) -> None:
-        runner, advice = self._runner, ""
+        runner = self._runner
+        advice = ""
         in_flight = (call.name for run in runner.runs.values() for call in run.operations.steps)
         if names := sorted({*self.finished_steps, *in_flight}):
             advice = (
@@ -105,7 +110,10 @@ class Leases:
             ) + ", ".join(map(repr, names[:_STEPS_SHOWN]))
         _log.warning(
             "the lease of engine %s had expired, and is renewed after %.1f s (lease: %g s)%s",
-            *(runner.id, self._connection.local_time() - self._renewed_at, self.lease_s, advice),
+            runner.id,
+            self._connection.local_time() - self._renewed_at,
+            self.lease_s,
+            advice,
         )
 
     def _note_renewal(self, now: float) -> None:
@@ -113,15 +121,21 @@ class Leases:
         self._connection.note_time(now)
 
     def _lease(self) -> Lease:
-        runner, registry = self._runner, self._runner.registry
+        runner = self._runner
+        registry = self._runner.registry
         self._started_at = self._started_at or self._connection.ordered(
             self._connection.in_seconds(0)
         )
         return Lease(
-            *(runner.id, self._started_at, self._connection.in_seconds(self.lease_s), self.lease_s),
-            *(self._process, registry.flow_versions, sorted(registry.labels)),
-            [[name, labels] for name, labels in registry.missing_labels.items()],
-            runner.capabilities,
+            engine=runner.id,
+            started_at=self._started_at,
+            until=self._connection.in_seconds(self.lease_s),
+            lease_s=self.lease_s,
+            process=self._process,
+            flows=registry.flow_versions,
+            labels=sorted(registry.labels),
+            missing_labels=[[name, labels] for name, labels in registry.missing_labels.items()],
+            capabilities=runner.capabilities,
         )
 
     async def release(self) -> None:
@@ -137,7 +151,8 @@ class Leases:
     def orphan_ranges(self, prefix: bytes = keys.OWNED) -> list[Range]:
         """Return the ranges of the rows under `prefix` whose engine has no lease."""
         held = sorted({prefix + keys.text(each) for each in (*self._holders, self._runner.id)})
-        starts, ends = [prefix, *map(keys.after, held)], [*held, keys.after(prefix)]
+        starts = [prefix, *map(keys.after, held)]
+        ends = [*held, keys.after(prefix)]
         return [Range(start, end, _RECOVERED) for start, end in zip(starts, ends, strict=True)]
 
     async def observe(self, rows: Sequence[Row], now: float) -> bool:
@@ -172,7 +187,8 @@ class Leases:
         """Queue the jobs of these rows of ownership whose owner has no lease, or has forgotten
         them. Returns whether there were any.
         """
-        runner, connection = self._runner, self._connection
+        runner = self._runner
+        connection = self._connection
         others = {keys.owned(each) for each in self._holders if each != runner.id}
         owned = {
             row.key: unpack(row.value)[0]

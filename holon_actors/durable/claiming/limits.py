@@ -69,7 +69,9 @@ class _GlobalSlots:
     def __init__(
         self, connection: StoreConnection, engine: str, limit: Limit, spawn: Spawn
     ) -> None:
-        self._connection, self._engine, self._spawn = connection, engine, spawn
+        self._connection = connection
+        self._engine = engine
+        self._spawn = spawn
         self._prefix = keys.slots(limit.key)
         self._keys = [self._prefix + keys.number(at) for at in range(1, limit.size + 1)]
         self._turn_key = self._prefix + keys.number(0)  # the engine that has waited for too long
@@ -115,11 +117,13 @@ class _GlobalSlots:
             self._is_serving = False
 
     async def _take_free(self, is_starved: bool) -> bool:
-        connection, own = self._connection, self._engine
+        connection = self._connection
+        own = self._engine
         snapshot = await connection.read(
             [keys.under(self._prefix), keys.under(keys.LEASES)], retry_config_errors=True
         )
-        rows, alive = {row.key: row for row in snapshot.rows[0]}, {r.key for r in snapshot.rows[1]}
+        rows = {row.key: row for row in snapshot.rows[0]}
+        alive = {r.key for r in snapshot.rows[1]}
         if keys.lease(own) not in alive:
             return False  # others would take its slots
         turn = rows.get(self._turn_key)
@@ -172,7 +176,9 @@ class Limits:
     """The slots of all limits of an engine."""
 
     def __init__(self, connection: StoreConnection, engine: str, spawn: Spawn) -> None:
-        self._connection, self._engine, self._spawn = connection, engine, spawn
+        self._connection = connection
+        self._engine = engine
+        self._spawn = spawn
         self._slots: dict[Limit, Slots | _GlobalSlots] = {}
 
     async def hold(self, permit: Permit, priority: int) -> None:

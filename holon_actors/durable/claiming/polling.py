@@ -33,12 +33,15 @@ class Poller:
     """Finds the work of one engine."""
 
     def __init__(self, runner: JobRunner) -> None:
-        self._runner, self._connection = runner, runner.connection
+        self._runner = runner
+        self._connection = runner.connection
         self._timers_from = keys.TIMERS  # behind those that are for other engines
 
     async def poll(self) -> float | Idle:
         """Look once. Returns the seconds until the next look."""
-        runner, connection, leases = self._runner, self._connection, self._runner.leases
+        runner = self._runner
+        connection = self._connection
+        leases = self._runner.leases
         names = [] if runner.is_draining else runner.registry.names(leases.peers)
         limit = min(max(runner.free_slots, 1), _CLAIMS) + len(runner.unreadable.keys)
         queues = [keys.under(keys.queue(name), limit) for name in names]
@@ -109,7 +112,9 @@ class Poller:
                     connection, head, self._runner.leases.peers, retry_config_errors=True
                 )
             decisions.wake(
-                *(job, connection.now(), self._runner.retention_s),
+                job,
+                connection.now(),
+                self._runner.retention_s,
                 cancel=is_cancelled,
                 has_message=bool(messages),
                 records=records,
@@ -167,7 +172,8 @@ class Poller:
         """Return the first jobs of each version of a flow that this engine runs, with their
         rank.
         """
-        runner, prefix = self._runner, keys.queue(name)
+        runner = self._runner
+        prefix = keys.queue(name)
         found = []
         while rows:
             lane = b""

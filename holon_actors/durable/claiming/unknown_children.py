@@ -31,7 +31,8 @@ class UnknownChildren:
 
     async def check(self) -> Idle:
         """Look at the queue of each flow."""
-        runner, start = self._runner, keys.QUEUE
+        runner = self._runner
+        start = keys.QUEUE
         parents: set[bytes] = set()
         flow_versions = [name for lease in runner.leases.peers.leases for name, _ in lease.flows]
         known = {
@@ -52,7 +53,8 @@ class UnknownChildren:
 
     async def _parent_of(self, job_id: str) -> JobRows | None:
         """Return the nearest job above one that this engine can run."""
-        runner, job = self._runner, await self._job(job_id)
+        runner = self._runner
+        job = await self._job(job_id)
         while job is not None and job.head.parent is not None:
             parent_id, nonce = job.head.parent
             job = await self._job(parent_id)

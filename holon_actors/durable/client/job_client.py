@@ -115,7 +115,8 @@ class JobClient:
     @property
     def _jobs(self) -> JobStore:
         """The jobs, for the running event loop."""
-        loop, pid = asyncio.get_running_loop(), os.getpid()
+        loop = asyncio.get_running_loop()
+        pid = os.getpid()
         own = self._own_jobs
         if own is not None and own.connection.loop is loop and pid == self._pid:
             return own
@@ -290,7 +291,8 @@ class JobClient:
         check_id("send_event(name)", name)
         if key is not None:
             check_id("send_event(key)", key)
-        data, jobs = values.dump(value, any_class=True), self._jobs
+        data = values.dump(value, any_class=True)
+        jobs = self._jobs
         async with jobs.connection.time_limit(id):
             return await jobs.send_event(id, name, data, key)
 

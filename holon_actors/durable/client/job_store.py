@@ -74,7 +74,8 @@ class JobStore:
         """Store a job, unless the same one is stored. Returns the head of the stored one, or raises
         `KeyReused`.
         """
-        connection, head = self.connection, job.head
+        connection = self.connection
+        head = job.head
         name = schedule_of(head.id)
         wanted = [keys.head(head.id)] + ([] if name is None else [schedule_key(name)])
         row: Row | None = None
@@ -124,7 +125,8 @@ class JobStore:
         head = Head.of(snapshot.rows[0][0].value)
         if head.status in FINISHED:
             return False
-        row_version, sent_at = connection.new_row_version(), connection.ordered(snapshot.now)
+        row_version = connection.new_row_version()
+        sent_at = connection.ordered(snapshot.now)
         unique = keys.number(row_version)
         mark = keys.event_key(job_id, head.nonce, name, key) + (unique if key is None else b"")
         event_key = keys.events(job_id, head.nonce, name) + keys.time(sent_at) + unique
@@ -142,7 +144,8 @@ class JobStore:
         connection = self.connection
         while True:
             job = await self.find(job_id)
-            head, row_version = job.head, connection.new_row_version()
+            head = job.head
+            row_version = connection.new_row_version()
             if head.status in FINISHED or head.stopping:
                 return head
             if head.owner is not None:
@@ -200,17 +203,26 @@ class JobStore:
         ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
         snapshot = await connection.read(ranges)
         invalid, leases, *outcome = snapshot.rows
-        info, reason = info_of(head), head.pause_reason
+        info = info_of(head)
+        reason = head.pause_reason
         if head.ready_at is not None or head.status == "queued":
             reason = Peers.of(leases, snapshot.now).why_queued(head) or None
             info = replace(info, error=reason or "")
         failures = [Outcome.of(row.value) for rows in outcome for row in rows]
         events = (Event.of(row.value) for row in invalid)
         return DurableJobDetails(
-            *(info, steps_of(records), reason, head.step),
-            "".join(error_traceback(each.data) for each in failures if each.is_error),
-            [InvalidEvent(e.name, values.load_plain(e.value), e.error, e.sent_at) for e in events],
-            *(head.version, head.owner, (head.parent and head.parent[0]) or None, head.caller),
+            info=info,
+            steps=steps_of(records),
+            reason=reason,
+            step=head.step,
+            traceback="".join(error_traceback(each.data) for each in failures if each.is_error),
+            invalid_events=[
+                InvalidEvent(e.name, values.load_plain(e.value), e.error, e.sent_at) for e in events
+            ],
+            version=head.version,
+            engine=head.owner,
+            parent=head.parent[0] if head.parent else None,
+            caller=head.caller,
         )
 
     async def newest(
@@ -240,7 +252,8 @@ class JobStore:
         Each read has all statuses, or it would miss a job whose status changes meanwhile.
         """
         found: dict[bytes, list[bytes]] = {}
-        lists, start = [keys.listed(each) for each in statuses], b""
+        lists = [keys.listed(each) for each in statuses]
+        start = b""
         while True:
             snapshot = await self.connection.read(
                 [Range(p + start, keys.after(p), 1) for p in lists]

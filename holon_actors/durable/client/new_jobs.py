@@ -41,7 +41,8 @@ class NewJob(JobRows):
     def schedule(self, now: float, *, delay_s: float = 0.0, timeout_s: float | None = None) -> None:
         """Set the job's times. Its timeout counts from the end of its delay."""
         head = self.head
-        head.created_at, head.timeout_s = now, timeout_s
+        head.created_at = now
+        head.timeout_s = timeout_s
         head.deadline = None if timeout_s is None else now + delay_s + timeout_s
         if delay_s:
             head.wake_at = now + delay_s
@@ -99,7 +100,8 @@ def new_job(
 
 
 def _of_this_call(head: Head, value: bytes) -> NewJob:
-    context, trace = current_context(), current_trace.get()
+    context = current_context()
+    trace = current_trace.get()
     head.caller = current_caller.get()
     given = JobInput(
         value,
@@ -112,6 +114,7 @@ def _of_this_call(head: Head, value: bytes) -> NewJob:
 def child_job(parent: Head, job_id: str, flow: Flow[Any, Any], value: Any, now: float) -> NewJob:
     """Return a child job. Raises `CodecError`."""
     job = new_job(job_id, child_nonce(parent, job_id), flow, value, is_valid=True)
-    job.head.parent, job.head.priority = [parent.id, parent.nonce], parent.priority
+    job.head.parent = [parent.id, parent.nonce]
+    job.head.priority = parent.priority
     job.schedule(now)
     return job

@@ -85,7 +85,9 @@ class Outcomes:
             self._poller = None
 
     async def _poll(self, delay_s: float) -> None:
-        task, connection, took_s = asyncio.current_task(), self._connection, math.inf
+        task = asyncio.current_task()
+        connection = self._connection
+        took_s = math.inf
         try:
             for polls in count(1):
                 await idling.sleep(connection.store, idling.Idle(delay_s), took_s)

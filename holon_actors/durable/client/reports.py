@@ -88,13 +88,15 @@ def steps_of(records: Sequence[Record]) -> list[StepInfo]:
             continue
         earlier = steps.get(record.key)
         steps[record.key] = StepInfo(
-            *(record.name, record.kind, record.status),
-            record.attempts + (earlier.attempts if earlier else 0),
-            (earlier or record).started_at,
-            record.finished_at,
-            record.error,
-            record.due,
-            record.child,
+            name=record.name,
+            kind=record.kind,
+            status=record.status,
+            attempts=record.attempts + (earlier.attempts if earlier else 0),
+            started_at=(earlier or record).started_at,
+            finished_at=record.finished_at,
+            error=record.error,
+            due_at=record.due,
+            child=record.child,
         )
         if record.status == "failed":
             failed[place] = record.key

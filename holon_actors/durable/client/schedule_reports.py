@@ -42,8 +42,15 @@ async def read_schedules(connection: StoreConnection) -> list[ScheduleInfo]:
             following = None
         last_at, next_at = (None if at is None else at / SECOND for at in (row.last, following))
         info = ScheduleInfo(
-            *(row.name, row.flow, row.times.expression, row.tz, last_at, row.last_job, next_at),
-            *(row.missed, any(declared_by(lease, row.name) for lease in leases)),
+            name=row.name,
+            flow=row.flow,
+            expression=row.times.expression,
+            tz=row.tz,
+            last_at=last_at,
+            last_job=row.last_job,
+            next_at=next_at,
+            missed=row.missed,
+            active=any(declared_by(lease, row.name) for lease in leases),
         )
         found.append(info)
     return found

@@ -51,8 +51,23 @@ _EXACT = frozenset({type(None), bool, int, str})  # their own content
 _TEXT = frozenset({str})
 # Calling one of these has no side effect, and always gives the same value.
 _CONSTANT_CLASSES = (
-    *(list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool),
-    *(deque, defaultdict, Counter, OrderedDict, Decimal, dt.timedelta),
+    list,
+    dict,
+    set,
+    frozenset,
+    tuple,
+    str,
+    bytes,
+    bytearray,
+    int,
+    float,
+    bool,
+    deque,
+    defaultdict,
+    Counter,
+    OrderedDict,
+    Decimal,
+    dt.timedelta,
 )
 
 Reducer = Callable[[Any, int], Any]
@@ -107,7 +122,8 @@ def _arity(flow: Flow[Any, Any]) -> int:
     count: int | None = flow.__dict__.get(_ARITY)
     if count is None:
         entry = entry_of(flow)
-        found, count = getattr(entry.body, "parameters", None), -1
+        found = getattr(entry.body, "parameters", None)
+        count = -1
         if isinstance(found, Parameters) and found.required == set(found.positional):
             has_defaults = not found.required.isdisjoint(_parameter_defaults(entry))
             count = -1 if has_defaults else len(found.positional)
@@ -321,7 +337,8 @@ def _set(value: Any, depth_left: int) -> list[Any]:
 
 
 def _mapping(value: Any, depth_left: int) -> Any:
-    keys, items = _sequence(value.keys(), depth_left), _sequence(value.values(), depth_left)
+    keys = _sequence(value.keys(), depth_left)
+    items = _sequence(value.values(), depth_left)
     pairs = list(zip(keys, items, strict=True))
     if _TEXT.issuperset(map(type, keys)) and len(set(keys)) == len(keys):
         return dict(sorted(pairs))
@@ -366,7 +383,9 @@ def _arguments(value: CallArguments, depth_left: int) -> Any:
 
 
 def _array(value: Any, depth_left: int) -> Any:
-    numpy, dtype, shape = sys.modules["numpy"], value.dtype, list(value.shape)
+    numpy = sys.modules["numpy"]
+    dtype = value.dtype
+    shape = list(value.shape)
     if dtype.names:
         return _tagged(
             "array", shape, _mapping({name: value[name] for name in dtype.names}, depth_left)

@@ -38,7 +38,8 @@ def identity_of(cls: type) -> list[list[Any]]:
     """
     name = stored_name(cls)
     if not _is_bound(cls) and (same := _with_name(name)):
-        _LAST_STORED[name], _NEWEST_THEN[name] = cls, same[-1]
+        _LAST_STORED[name] = cls
+        _NEWEST_THEN[name] = same[-1]
     bases = [base for base in cls.__mro__ if issubclass(base, BaseException)]
     kept = [base for base in bases if base not in (Exception, BaseException)][:_BASES_MAX]
     return [[stored_name(base), base.__qualname__, _is_own(base)] for base in kept or [cls]]

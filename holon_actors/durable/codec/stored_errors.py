@@ -202,7 +202,8 @@ class _Writer:
         allow_attribute_types(type(error))
         if isinstance(error, BaseExceptionGroup):
             return {"title": self._text(error.message)}
-        args, stored = _BASE.args.__get__(error), before.get("args", ())
+        args = _BASE.args.__get__(error)
+        stored = before.get("args", ())
         parts = [
             stored[at] if isinstance(arg, _Described) and at < len(stored) else self._part(arg)
             for at, arg in enumerate(self._within_limits(args))
@@ -267,9 +268,11 @@ class _Writer:
                 for member in _distinct_first(error.exceptions)
                 if self._may_add(member, depth // 2)
             ]
-        link, other = "cause", error.__cause__
+        link = "cause"
+        other = error.__cause__
         if other is None and not error.__suppress_context__:
-            link, other = "context", error.__context__
+            link = "context"
+            other = error.__context__
         if other is not None and self._may_add(other, depth + 1):
             found[link] = self.record(other, depth + 1)
         return found
@@ -407,7 +410,8 @@ def _made(cls: Any, record: Record, members: list[Exception]) -> Exception:
         except TypeError:  # a class of an extension module
             error = cls.__new__(cls)
         _BASE.args.__set__(error, tuple(map(_value_of, record.get("args", ()))))
-    slots, unread = _slots_of(cls), {}
+    slots = _slots_of(cls)
+    unread = {}
     for name, data in record.get("attributes", {}).items():
         try:
             value = decode(data, _READ)

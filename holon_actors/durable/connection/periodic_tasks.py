@@ -48,12 +48,14 @@ class PeriodicTaskActor(Actor):
     """Does one duty."""
 
     def __init__(self, periodic_task: PeriodicTask, connection: StoreConnection) -> None:
-        self._periodic_task, self._connection = periodic_task, connection
+        self._periodic_task = periodic_task
+        self._connection = connection
         self._timer: Cancellable | None = None
 
     def started(self) -> None:
         """Begin after a moment, which also paces restarts."""
-        self._periodic_task.actor, self._periodic_task.is_due = self.ref, False
+        self._periodic_task.actor = self.ref
+        self._periodic_task.is_due = False
         self._timer = self.schedule(POLL_S, _DUE)
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
@@ -63,8 +65,10 @@ class PeriodicTaskActor(Actor):
             return
         if self._timer is not None:
             self._timer.cancel()
-        periodic_task, connection = self._periodic_task, self._connection
-        periodic_task.is_due, started = False, connection.local_time()
+        periodic_task = self._periodic_task
+        connection = self._connection
+        periodic_task.is_due = False
+        started = connection.local_time()
         delay = await periodic_task.work()
         if periodic_task.is_due:
             return

@@ -20,7 +20,8 @@ class StoreClock:
 
     def observe(self, started: float, finished: float, now: float) -> None:
         """Take in the time `now` of a read that took from `started` to `finished`, by local time."""
-        lower, upper = now - finished, now - started + (finished - started) * _SLEW
+        lower = now - finished
+        upper = now - started + (finished - started) * _SLEW
         if self._at is not None:
             drift = abs(finished - self._at) * _DRIFT
             tighter = (
@@ -29,7 +30,9 @@ class StoreClock:
             )
             if tighter[0] <= tighter[1]:  # else one of the clocks was set
                 lower, upper = tighter
-        self._lower, self._upper, self._at = lower, upper, finished
+        self._lower = lower
+        self._upper = upper
+        self._at = finished
 
     def earliest(self, local: float) -> float:
         """Return a time that the store's clock has reached."""

@@ -161,10 +161,13 @@ class StoreConnection:
         return queued.applied
 
     async def _commit(self) -> None:
-        task, failed, max_writes = asyncio.current_task(), 0, self._first_batch_size()
+        task = asyncio.current_task()
+        failed = 0
+        max_writes = self._first_batch_size()
         try:
             while batch := self._next_batch(max_writes):
-                self._batch, max_writes = batch, _BATCH_WRITES
+                self._batch = batch
+                max_writes = _BATCH_WRITES
                 started = self.local_time()
                 try:
                     await self._commit_batch(batch)
@@ -184,7 +187,8 @@ class StoreConnection:
             if self._committer is task:
                 for queued in (*self._batch, *self._queue):  # if the task was cancelled
                     queued.applied.cancel()
-                self._committer, self._batch = None, []
+                self._committer = None
+                self._batch = []
 
     def _fail_batch(self, batch: list[_Queued], error: Exception) -> None:
         _log.error("store %s: internal error in a commit", self.store.name, exc_info=error)
@@ -201,7 +205,8 @@ class StoreConnection:
         two groups, one runs during the commit of the other. That costs a further commit, which
         pays if they take longer to run than to commit.
         """
-        (started, finished), waiting = self._last_commit, len(self._queue)
+        (started, finished) = self._last_commit
+        waiting = len(self._queue)
         is_halved = waiting >= _HALVED_MIN and 0 < finished - started < self.local_time() - finished
         return min((waiting + 1) // 2, _BATCH_WRITES) if is_halved else _BATCH_WRITES
 
@@ -270,7 +275,9 @@ class StoreConnection:
                 queued.applied.cancel()
         if self._committer is not None and all(each.applied.done() for each in unfinished):
             self._committer.cancel()
-            self._committer, self._batch, self._queue = None, [], []
+            self._committer = None
+            self._batch = []
+            self._queue = []
 
     # --- failures ---
 
@@ -294,7 +301,8 @@ class StoreConnection:
         if failed > 1:  # one failure is routine, such as a connection that was idle for too long
             if not self._failures:
                 _log.warning("store %s is unavailable, retrying: %s", self.store.name, error)
-            self._failures[operation], self.had_outage = str(error), True
+            self._failures[operation] = str(error)
+            self.had_outage = True
             self.failure = self._failures.get("commit") or str(error)
         await asyncio.sleep(backoff_s(failed, 0.02, 0.5, "exponential") * self.rng.uniform(0.5, 1))
 

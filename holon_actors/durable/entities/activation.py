@@ -78,8 +78,11 @@ class Activation:
     def __init__(
         self, host: EntityHost, kind: EntityType, buffer: WriteBuffer, loaded: Loaded
     ) -> None:
-        self.host, self.kind, self.buffer = host, kind, buffer
-        self.name, self.number = buffer.name, buffer.head.activation
+        self.host = host
+        self.kind = kind
+        self.buffer = buffer
+        self.name = buffer.name
+        self.number = buffer.head.activation
         self.commits = Commits(host, buffer, self.drop)
         self.turns = Turns(host, kind, self.name, loaded, self.commits.durable)
         self.inbox = Inbox(self)
@@ -220,12 +223,14 @@ class Activation:
         self._conclude(turn, await outcome)
 
     def _conclude(self, turn: Turn, outcome: Outcome) -> None:
-        ask, host = turn.ask, self.host
+        ask = turn.ask
+        host = self.host
         if isinstance(outcome, Exception):
             host.counts[self.name.type, "failed"] += 1
             self._reply(turn, failed(outcome))
             return
-        used, is_changed = UsedId(ask.digest, outcome.reply, ask.job), self.apply(outcome)
+        used = UsedId(ask.digest, outcome.reply, ask.job)
+        is_changed = self.apply(outcome)
         if ask.id is not None and turn.id_key is not None:
             for row in id_rows(turn.id_key, used, host.connection.in_seconds(host.retention_s)):
                 self.buffer.put(*row)
@@ -258,7 +263,9 @@ class Activation:
 
     def apply(self, handled: Handled) -> bool:
         """Put what a turn has done into the ledger. Returns whether it has changed anything."""
-        effects, buffer, connection = handled.effects, self.buffer, self.host.connection
+        effects = handled.effects
+        buffer = self.buffer
+        connection = self.host.connection
         self.host.counts[self.name.type, "ok"] += 1
         if handled.state is None and not effects:
             return False

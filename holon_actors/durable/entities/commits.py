@@ -30,7 +30,9 @@ class Commits:
         self, host: EntityHost, buffer: WriteBuffer, on_fenced: Callable[[], None]
     ) -> None:
         self.is_fenced = False
-        self._host, self._buffer, self._on_fenced = host, buffer, on_fenced
+        self._host = host
+        self._buffer = buffer
+        self._on_fenced = on_fenced
         self._next: list[Callback] = []
         self._in_flight: list[Callback] | None = None
         self._is_writing = False
@@ -81,17 +83,22 @@ class Commits:
         """Write nothing any more, and tell all who wait."""
         if not self.is_fenced:
             self.is_fenced = True
-            waiting, self._in_flight, self._next = [*(self._in_flight or ()), *self._next], None, []
+            waiting = [*(self._in_flight or ()), *self._next]
+            self._in_flight = None
+            self._next = []
             self._on_fenced()
             for callback in waiting:
                 callback(False)
 
     def _flush(self) -> None:
         self._is_scheduled = False
-        buffer, host = self._buffer, self._host
+        buffer = self._buffer
+        host = self._host
         if self.is_fenced or self._in_flight is not None or not (self._next or buffer.is_changed):
             return
-        self._in_flight, self._next, self._is_writing = self._next, [], buffer.is_changed
+        self._in_flight = self._next
+        self._next = []
+        self._is_writing = buffer.is_changed
         operation: asyncio.Future[Any]
         if self._is_writing:
             operation = host.connection.write(buffer.write(), retry_config_errors=True)
@@ -113,7 +120,9 @@ class Commits:
             self.fence()
             return
         was_writing = self._is_writing
-        callbacks, self._in_flight, self._is_writing = self._in_flight or [], None, False
+        callbacks = self._in_flight or []
+        self._in_flight = None
+        self._is_writing = False
         if was_writing:
             self._host.note_write(buffer)
         for callback in callbacks:

@@ -35,8 +35,15 @@ class Effects:
     """The effects of one turn. `name_of` returns the name under which a flow is registered."""
 
     __slots__ = (
-        *("_name_of", "_rng", "entity", "events", "is_deleted", "is_open", "jobs"),
-        *("messages", "reminders"),
+        "_name_of",
+        "_rng",
+        "entity",
+        "events",
+        "is_deleted",
+        "is_open",
+        "jobs",
+        "messages",
+        "reminders",
     )
 
     def __init__(
@@ -49,7 +56,8 @@ class Effects:
         self.jobs: list[NewJob] = []
         self.events: list[bytes] = []
         self.is_deleted = False
-        self._rng, self._name_of = rng, name_of
+        self._rng = rng
+        self._name_of = name_of
 
     def __bool__(self) -> bool:
         return bool(self.messages or self.reminders or self.jobs or self.events or self.is_deleted)

@@ -161,7 +161,8 @@ class Entity(Generic[S]):
         self._turn("delete").is_deleted = True
 
     def _turn(self, verb: str) -> Effects:
-        effects, own = self._effects, current_turn.get()
+        effects = self._effects
+        own = current_turn.get()
         # A task that an earlier turn has left behind is no part of the turn that runs now.
         if effects is None or (own is not None and not own.is_open):
             raise NotInHandler(self.ref(self.key)._name, verb)

@@ -98,9 +98,14 @@ class EntityHost:
     def __init__(
         self, owner: DurableEngine, runner: JobRunner, types: dict[str, EntityType], max_active: int
     ) -> None:
-        self.owner, self.jobs, self.types = owner, runner, types
-        self.id, self.connection, self.context = runner.id, runner.connection, runner.context
-        self.retention_s, self.name_of_flow = runner.retention_s, runner.registry.name_of
+        self.owner = owner
+        self.jobs = runner
+        self.types = types
+        self.id = runner.id
+        self.connection = runner.connection
+        self.context = runner.context
+        self.retention_s = runner.retention_s
+        self.name_of_flow = runner.registry.name_of
         self.reads = SharedReads(runner.connection, runner.spawn)
         # By type, and then by key with the one that was used last at the end.
         self.active: dict[str, OrderedDict[str, Activation]] = {n: OrderedDict() for n in types}
@@ -120,7 +125,8 @@ class EntityHost:
         self._activating: dict[Name, list[asyncio.Future[Reply]]] = {}
         self._closing = 0
         self._address: str | None = None
-        self._hosts, self._hosts_of = Hosts(()), runner.leases.peers
+        self._hosts = Hosts(())
+        self._hosts_of = runner.leases.peers
         self._balanced_for: object = None
         self._to_examine: deque[Activation] = deque()
         self._actor_count = 0
@@ -149,7 +155,8 @@ class EntityHost:
         """All hosts, as of the last poll."""
         peers = self.jobs.leases.peers
         if peers is not self._hosts_of:
-            self._hosts, self._hosts_of = Hosts(peers.leases), peers
+            self._hosts = Hosts(peers.leases)
+            self._hosts_of = peers
         return self._hosts
 
     @property
@@ -292,7 +299,8 @@ class EntityHost:
         The head of an entity without state is deleted on release. A late copy of the write that has
         created it would then restore its stamp, and a write of this activation would pass.
         """
-        connection, is_new = self.connection, buffer.row_version == ABSENT
+        connection = self.connection
+        is_new = buffer.row_version == ABSENT
         while True:
             failed_commits = connection.failed_commits
             is_owner = await connection.write(buffer.write(), retry_config_errors=True)

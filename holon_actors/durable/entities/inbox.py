@@ -99,21 +99,26 @@ class Inbox:
     async def _handle_page(self) -> tuple[bool, tuple[float, float]]:
         """Returns whether there may be more, the store's time, and that of the last message."""
         activation = self._activation
-        buffer, host = activation.buffer, activation.host
+        buffer = activation.buffer
+        host = activation.host
         if not await activation.commits.durable():  # or the read would find handled messages
             self._markers.clear()
             return False, (0.0, 0.0)
-        markers, failure = list(self._markers), buffer.head.failure
+        markers = list(self._markers)
+        failure = buffer.head.failure
         ranges = [keys.only(buffer.name.head), keys.under(buffer.name.inbox, _PAGE)]
         if failure is not None and failure[0].startswith(buffer.name.inbox):
             ranges.append(keys.only(failure[0]))
         snapshot = await host.reads.read(*ranges)
-        (heads, page, *failed), now, reached = snapshot.rows, snapshot.now, 0.0
+        (heads, page, *failed) = snapshot.rows
+        now = snapshot.now
+        reached = 0.0
         if not activation.commits.confirm(heads):  # it may not know the reminder that is due
             return False, (now, reached)
         first = [row for rows in failed for row in rows]
         rows = deque([*first, *(row for row in page if row not in first)])
-        has_more, until = True, host.connection.local_time() + _PAGE_S
+        has_more = True
+        until = host.connection.local_time() + _PAGE_S
         for _ in range(_PAGE):
             due = self._next(rows, now)
             if due is None:
@@ -135,7 +140,8 @@ class Inbox:
     def _next(self, rows: deque[Row], now: float) -> tuple[bytes, Stored, Reminder | None] | None:
         """Take the message or the reminder that is next, if it is due."""
         buffer = self._activation.buffer
-        failure, reminder = buffer.head.failure, buffer.first_reminder()
+        failure = buffer.head.failure
+        reminder = buffer.first_reminder()
         if failure is not None and failure[2] > now:
             return None
         stored = Stored.of(rows[0].value) if rows else None
@@ -150,7 +156,9 @@ class Inbox:
         self, key: bytes, stored: Stored, reminder: Reminder | None, now: float
     ) -> None:
         activation = self._activation
-        buffer, turns, host = activation.buffer, activation.turns, activation.host
+        buffer = activation.buffer
+        turns = activation.turns
+        host = activation.host
         activation.used_at = host.touch(activation)
         outcome: Any = None if turns.is_started else await turns.start()
         if outcome is None:
@@ -167,8 +175,10 @@ class Inbox:
     def _fail(
         self, key: bytes, stored: Stored, reminder: Reminder | None, error: Exception
     ) -> None:
-        buffer, host = self._activation.buffer, self._activation.host
-        data, kind = dump_error(error), "message" if reminder is None else "reminder"
+        buffer = self._activation.buffer
+        host = self._activation.host
+        data = dump_error(error)
+        kind = "message" if reminder is None else "reminder"
         host.counts[buffer.name.type, "failed"] += 1
         is_final = isinstance(error, Rejected)
         attempts = buffer.fail(key, error_text(data), host.connection.due_in(0), is_final=is_final)

@@ -35,7 +35,8 @@ class EntityPoller:
     """Finds the work of one host. When idle, it is one read."""
 
     def __init__(self, host: EntityHost) -> None:
-        self._host, self._connection = host, host.connection
+        self._host = host
+        self._connection = host.connection
         self._from: dict[str, bytes] = {}  # by type: behind the signals that are for others
         self._due: float | None = None  # a reminder that comes before the next poll
         self._starting: dict[bytes, asyncio.Task[None]] = {}  # by the key in the outbox
@@ -48,7 +49,8 @@ class EntityPoller:
 
     async def poll(self) -> float | Idle:
         """Look once. Returns the seconds until the next look."""
-        host, connection = self._host, self._connection
+        host = self._host
+        connection = self._connection
         types = [] if host.is_draining else list(host.types)
         ranges = [keys.under(entity_layouts.OUTBOX, _ROWS)]
         for each in types:
@@ -61,7 +63,8 @@ class EntityPoller:
         for each, rows in zip(types, rest, strict=False):
             self._from.pop(each, None)
             if len(rows) == _ROWS:
-                self._from[each], has_more = rows[-1].key + b"\x00", True
+                self._from[each] = rows[-1].key + b"\x00"
+                has_more = True
             await self._take_timers(each, rows)
         await self._start_jobs(outbox)
         await self._delete_empty_heads([row for rows in rest[len(types) :] for row in rows])
@@ -72,7 +75,8 @@ class EntityPoller:
         return 0.0 if has_more else Idle(min(soon_s, POLL_S), timers=timers)
 
     async def _take_timers(self, entity_type: str, rows: Sequence[Row]) -> None:
-        host, of_inboxes = self._host, entity_layouts.inbox_markers(entity_type)
+        host = self._host
+        of_inboxes = entity_layouts.inbox_markers(entity_type)
         by_name: dict[Name, list[bytes | None]] = {}
         for row in rows:
             name = Name(entity_type, unpack(row.value)[0])
@@ -127,7 +131,8 @@ class EntityPoller:
 
     async def _start_job(self, row: Row) -> None:
         """Create a job of the outbox, in the write that removes it from there."""
-        connection, submitted = self._connection, Submitted.of(row.value)
+        connection = self._connection
+        submitted = Submitted.of(row.value)
         job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
         job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
         job.put(row.key, None)
@@ -138,7 +143,8 @@ class EntityPoller:
         heads, outcomes = snapshot.rows
         if not heads or (other := Head.of(heads[0].value)).nonce == job.head.nonce:
             return
-        name, error = Name(*submitted.sender), _conflict(job, other)
+        name = Name(*submitted.sender)
+        error = _conflict(job, other)
         puts = []
         if error is not None:
             letter = DeadLetter(*name, "job", row.value, dump_error(error), 1, snapshot.now)
@@ -153,9 +159,11 @@ class EntityPoller:
 
     async def _delete_empty_heads(self, rows: Sequence[Row]) -> None:
         """Delete what is left of entities that a dead host had only read."""
-        connection, names = self._connection, [Name(*unpack(row.value)) for row in rows]
+        connection = self._connection
+        names = [Name(*unpack(row.value)) for row in rows]
         heads = await connection.get([name.head for name in names], retry_config_errors=True)
-        writes, lease_keys = [], []
+        writes = []
+        lease_keys = []
         for row, found in zip(rows, heads, strict=True):
             if found is None or (head := EntityHead.of(found.value)).owner is None:
                 continue
@@ -173,7 +181,8 @@ class EntityPoller:
 
     async def delete_expired(self) -> float | Idle:
         """Delete the ids whose time is over. Returns the seconds until the next call."""
-        connection, now = self._connection, self._connection.now()
+        connection = self._connection
+        now = self._connection.now()
         ranges = [
             keys.until(each, now, _EXPIRED)
             for each in (entity_layouts.MARKS, entity_layouts.ID_EXPIRIES)
@@ -195,7 +204,8 @@ class EntityPoller:
         heads = await connection.get([keys.head(job) for job in wanted], retry_config_errors=True)
         retained = {job for job, head in zip(wanted, heads, strict=True) if head is not None}
         for row, job in zip(ids, jobs, strict=True):
-            key, row_version = row.key[9:], connection.new_row_version()
+            key = row.key[9:]
+            row_version = connection.new_row_version()
             later = (
                 entity_layouts.ID_EXPIRIES + keys.time(now + max(self._host.retention_s, 1)) + key
             )

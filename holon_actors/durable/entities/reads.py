@@ -20,7 +20,8 @@ class SharedReads:
     def __init__(
         self, connection: StoreConnection, spawn: Callable[[Coroutine[Any, Any, None]], Any]
     ) -> None:
-        self._connection, self._spawn = connection, spawn
+        self._connection = connection
+        self._spawn = spawn
         self._queue: list[tuple[Sequence[Range], asyncio.Future[Snapshot]]] = []
         self._is_reading = False
 

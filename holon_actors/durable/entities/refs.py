@@ -216,7 +216,8 @@ def load_with_refs(data: bytes, engine: DurableEngine) -> Any:
 
 def refs_in(value: Any) -> Iterator[EntityRef]:
     """Yield the references in a value."""
-    pending, seen = [value], set[int]()
+    pending = [value]
+    seen = set[int]()
     while pending:
         value = pending.pop()
         if (
@@ -249,9 +250,11 @@ def allow_reply(message_class: Any) -> None:
 @cache
 def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
     async def run(ref: EntityRef, kind: str, message: Any) -> Any:
-        (timeout_s, given_id), step = _step_options.get(), current_step.get()
+        (timeout_s, given_id) = _step_options.get()
+        step = current_step.get()
         assert step is not None
-        router, message_id = ref._engine._entities.router, given_id or step.key
+        router = ref._engine._entities.router
+        message_id = given_id or step.key
         if verb == "send":
             return await router.send(ref._name, message, message_id, job=step.job_id)
         return await router.ask(ref._name, message, timeout_s, message_id, None, job=step.job_id)

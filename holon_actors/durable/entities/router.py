@@ -107,7 +107,8 @@ class Router:
         self._sends = sends
         self._routes: dict[Name, _Route] = {}
         self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set at its end
-        self._deadlines, self._remote_calls = Deadlines(connection), RemoteCalls(connection)
+        self._deadlines = Deadlines(connection)
+        self._remote_calls = RemoteCalls(connection)
         self._closing_waits = ClosingWaits()
         self._own_system: ActorSystem | None = None
         self._system_task: asyncio.Task[None] | None = None
@@ -169,7 +170,8 @@ class Router:
 
     async def _deliver(self, search: _Search) -> Reply:
         """Make attempts until one has a reply."""
-        name, attempts = search.name, 0
+        name = search.name
+        attempts = 0
         if self.host is not None and self.host.rejects_asks_of(_asking_entity()):
             return _deadlock_of_hooks(name)
         if (lookup := self._lookups.get(name)) is not None:
@@ -239,7 +241,8 @@ class Router:
 
     async def _find(self, search: _Search) -> _Route | Reply:
         """Return the route to an entity's activation, which is made if there is none."""
-        name, last = search.name, search.last
+        name = search.name
+        last = search.last
         marks = [] if last is None else [last.token if last.id is None else name.id_key(last.id)]
         ranges = [keys.only(name.head), keys.under(keys.LEASES), *map(keys.only, marks)]
         snapshot = await self.connection.read(ranges)
@@ -346,7 +349,9 @@ class Router:
     async def close(self) -> None:
         """Shut down the actor system that asks have started, if any."""
         self._deadlines.close()
-        task, self._system_task, self._own_system = self._system_task, None, None
+        task = self._system_task
+        self._system_task = None
+        self._own_system = None
         if task is not None:
             task.cancel()
             await asyncio.wait([task])
@@ -357,7 +362,8 @@ class Router:
         self, name: Name, message: object, message_id: str | None, *, job: str | None = None
     ) -> None:
         """See `EntityRef.send`."""
-        connection, data = self.connection, values.dump(message)
+        connection = self.connection
+        data = values.dump(message)
         used = UsedId(b"" if message_id is None else _digest_of(message), None, job)
         key = None if message_id is None else name.id_key(message_id)
         self._sends.note(name)
@@ -368,10 +374,8 @@ class Router:
                     if UsedId.of(snapshot.rows[0][0].value).digest != used.digest:
                         raise reused(message_id or "")
                     break
-                row_version, stored = (
-                    connection.new_row_version(),
-                    Stored(data, connection.ordered(snapshot.now)),
-                )
+                row_version = connection.new_row_version()
+                stored = Stored(data, connection.ordered(snapshot.now))
                 rows = entity_layouts.delivery(name, stored, keys.number(row_version))
                 if key is not None:
                     expires_at = connection.in_seconds(self._engine._retention_s)
@@ -388,7 +392,8 @@ class Router:
 
     async def history(self, name: Name, after: int) -> AsyncIterator[tuple[int, Any]]:
         """See `EntityRef.history`."""
-        prefix, newest = name.history, None
+        prefix = name.history
+        newest = None
         while newest is None or after < newest:
             page = Range(
                 prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), _HISTORY_PAGE

@@ -75,9 +75,11 @@ class EntityType:
         if not (isinstance(cls, type) and issubclass(cls, Entity)):
             raise ConfigError(f"DurableEngine(entities): {cls!r} is not a subclass of Entity")
         self.cls: Any = cls
-        self.name, self.version = cls._entity_name, cls._entity_version
+        self.name = cls._entity_name
+        self.version = cls._entity_version
         self.idle_timeout_s = cls._idle_timeout_s
-        where, upgrade = f"entity {self.name}", getattr(cls.upgrade, "__func__", None)
+        where = f"entity {self.name}"
+        upgrade = getattr(cls.upgrade, "__func__", None)
         if self.version > 1 and upgrade is vars(Entity)["upgrade"].__func__:
             raise ConfigError(f"{where} has version={self.version}, but no classmethod `upgrade`")
         self._state_class = get_origin(cls._state_class) or cls._state_class
@@ -106,7 +108,8 @@ class EntityType:
     def dump(self, state: Any, unknown: Fields) -> bytes:
         """Return the bytes of a state. Raises `CodecError`."""
         if type(state) not in self._accepted:
-            wanted, given = self._state_class.__name__, type(state).__name__
+            wanted = self._state_class.__name__
+            given = type(state).__name__
             raise CodecError(f"the state of entity {self.name} must be a {wanted}, not a {given}")
         if not self._attributes.issuperset(_attributes_of(state)):
             self._check_attributes(state)
@@ -198,7 +201,8 @@ class EntityType:
         self, entity: Name, name: str, checksum: int, stored: Any, *, is_upgraded: bool
     ) -> Any:
         """Return the value of a field, with the stored classes or else with those of its hint."""
-        is_same, failure = checksum == self._checksums[name], None
+        is_same = checksum == self._checksums[name]
+        failure = None
         try:
             typed = _value(stored, values.load_exact)
             if is_same and not is_upgraded and all(map(is_found_by_name, self._classes[name])):
@@ -293,7 +297,8 @@ def _guessed_classes(hint: Any, found: Any, stored: Any) -> str | None:
     """
     if type(stored) is not bytes or not values.classes_defined(stored):
         return None
-    data, classes = values.dump(found, any_class=True), hinted_classes([hint])
+    data = values.dump(found, any_class=True)
+    classes = hinted_classes([hint])
     pending = [hint, *(each for cls in classes for each in _field_hints(cls).values())]
     for each in pending:
         pending += get_args(each)
@@ -374,7 +379,8 @@ def _hints_of_state(where: str, hint: Any) -> dict[str, Any]:
     if cls is None or isinstance(cls, TypeVar):
         raise ConfigError(f"{where} has no state class: derive it from Entity[State]")
     if isinstance(cls, type) and dataclasses.is_dataclass(cls):
-        fields, hints = dataclasses.fields(cls), _field_hints(cls)
+        fields = dataclasses.fields(cls)
+        hints = _field_hints(cls)
         required = [
             each.name
             for each in fields
@@ -450,14 +456,16 @@ def _named_in(cls: type) -> tuple[list[Any], list[Flow[Any, Any]]]:
     own = [base for base in cls.__mro__ if base not in Entity.__mro__]
     modules = {base.__module__ for base in own}
     pending = [getattr(each, "__func__", each) for base in own for each in vars(base).values()]
-    found, flows = dict[Any, None](), list[Flow[Any, Any]]()
+    found = dict[Any, None]()
+    flows = list[Flow[Any, Any]]()
     for each in pending:
         if issubclass(type(each), type):  # `isinstance` would load a lazy proxy
             found[each] = None
         elif issubclass(type(each), Flow):
             flows.append(each)
         elif type(each) is FunctionType and each.__module__ in modules and each not in found:
-            found[each], used = None, [*names_in(each.__code__)]
+            found[each] = None
+            used = [*names_in(each.__code__)]
             reached = [each.__globals__.get(name) for name in used]
             for cell in each.__closure__ or ():
                 with suppress(ValueError):  # it is empty

@@ -58,7 +58,10 @@ class Turns:
         self.is_async = iscoroutinefunction(kind.cls.receive)
         self.is_stopping = False  # in `stopped`
         self.state = kind.dump(*loaded)  # after the last turn that succeeded
-        self._host, self._kind, self._name, self._durable = host, kind, name, durable
+        self._host = host
+        self._kind = kind
+        self._name = name
+        self._durable = durable
         self._loaded: Loaded | None = loaded
         self._unknown = loaded.unknown
         self._instance: Entity[Any] | None = None
@@ -75,7 +78,8 @@ class Turns:
         loaded, self._loaded = self._loaded, None
         try:
             instance = self._kind.cls()
-            instance.key, instance.state = self._name.key, (loaded or self._reloaded()).state
+            instance.key = self._name.key
+            instance.state = (loaded or self._reloaded()).state
             await self._hook(
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
@@ -93,7 +97,8 @@ class Turns:
         self._instance = self._deleted = None
         if instance is None:
             return
-        limit, self.is_stopping = asyncio.timeout(_STOPPED_S), True
+        limit = asyncio.timeout(_STOPPED_S)
+        self.is_stopping = True
         try:
             async with limit:
                 await self._hook(instance, "stopped", {})
@@ -186,12 +191,16 @@ class Turns:
         _log.warning(text, self._name, handled.__name__, _SLOW_TURN_S)
 
     def _finish(self, instance: Entity[Any], effects: Effects, reply: Any) -> Handled:
-        instance._effects, effects.is_open = None, False
+        instance._effects = None
+        effects.is_open = False
         data = values.dump(reply, any_class=True)
         if effects.is_deleted:
-            self._instance, self._loaded, self._unknown = None, self._kind.new_state(), {}
+            self._instance = None
+            self._loaded = self._kind.new_state()
+            self._unknown = {}
             self.state = self._kind.dump(*self._loaded)
-            self._deleted, instance.state = instance, self._kind.new_state().state
+            self._deleted = instance
+            instance.state = self._kind.new_state().state
             return Handled(data, None, effects)
         before, self.state = self.state, self._kind.dump(instance.state, self._unknown)
         return Handled(data, None if self.state == before else self.state, effects)
@@ -199,7 +208,9 @@ class Turns:
     def _roll_back(
         self, instance: Entity[Any], effects: Effects, error: BaseException
     ) -> Exception:
-        instance._effects, effects.is_open, self._instance = None, False, None
+        instance._effects = None
+        effects.is_open = False
+        self._instance = None
         return self._error_of(error, "receive")
 
     def _error_of(self, error: BaseException, hook: str) -> Exception:

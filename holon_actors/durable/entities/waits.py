@@ -51,12 +51,14 @@ class Deadlines:
     def _set_timer(self, at: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_at = None, at
+        self._timer = None
+        self._timer_at = at
         if at != inf:
             self._timer = self._loop.call_at(at, self._expire, context=self._context.copy())
 
     def _expire(self) -> None:
-        now, first = max(self._loop.time(), self._timer_at), inf
+        now = max(self._loop.time(), self._timer_at)
+        first = inf
         for reply, deadline in self._waiting.items():
             if deadline > now:
                 first = min(first, deadline)

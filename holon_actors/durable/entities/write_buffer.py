@@ -61,17 +61,20 @@ class WriteBuffer:
 
     def own(self, engine: str | None) -> None:
         """Give the entity to an engine, as a new activation, or release it."""
-        self.head.owner, self.head.activation = engine, self._new_row_version() if engine else 0
+        self.head.owner = engine
+        self.head.activation = self._new_row_version() if engine else 0
         self.is_changed = True
 
     # --- turns ---
 
     def set_state(self, data: bytes, version: int) -> None:
         """Replace the state. Version 0 stands for none."""
-        head, is_large = self.head, len(data) > _INLINE_MAX
+        head = self.head
+        is_large = len(data) > _INLINE_MAX
         if is_large or (head.version and not head.state):
             self.put(self.name.large_state, data if is_large else None)
-        head.state, head.version = b"" if is_large else data, version
+        head.state = b"" if is_large else data
+        head.version = version
         self.is_changed = True
 
     def apply(self, effects: Effects, now: float, latest: float) -> None:
@@ -169,7 +172,8 @@ class WriteBuffer:
 
     def consume(self, key: bytes, reminder: Reminder | None, now: float) -> None:
         """Remove a stored message or a reminder, or set a periodic one to its next time."""
-        had_failed, self.head.failure = self.head.failure is not None, None
+        had_failed = self.head.failure is not None
+        self.head.failure = None
         if reminder is None:
             self.put(key, None)
         elif reminder.every_s is None:
@@ -204,14 +208,16 @@ class WriteBuffer:
         )
 
     def _plan_wake(self) -> None:
-        head, first = self.head, self._earliest()
+        head = self.head
+        first = self._earliest()
         due = None if first is None else first.due
         head.wake_at = due if head.failure is None else head.failure[2]
 
     # --- writing ---
 
     def _index_rows(self) -> dict[bytes, bytes]:
-        head, rows = self.head, {}
+        head = self.head
+        rows = {}
         if head.wake_at is not None:
             # A little later, so that the rounding of the key cannot make it early.
             due = keys.time(max(head.wake_at, 0) + 2e-6)
@@ -223,7 +229,9 @@ class WriteBuffer:
 
     def write(self) -> Write:
         """Return the write for all changes so far, and assume that it will be applied."""
-        head, rows, self._rows = self.head, self._rows, {}
+        head = self.head
+        rows = self._rows
+        self._rows = {}
         before, self._indexed = self._indexed, self._index_rows()
         if before != self._indexed:
             rows.update({key: None for key in before if key not in self._indexed})

@@ -43,11 +43,15 @@ class ChangedJobs:
 
     async def retry(self) -> float | Idle:
         """Try the jobs that have paused since the last call. Returns the seconds until the next."""
-        runner, connection = self._runner, self._runner.connection
+        runner = self._runner
+        connection = self._runner.connection
         versions = {tuple(each) for lease in runner.leases.peers.leases for each in lease.flows}
         if versions != self._versions:  # older jobs may now be for this engine
-            self._versions, self._since = versions, 0.0
-        since, now, is_complete = self._since, connection.now(), True
+            self._versions = versions
+            self._since = 0.0
+        since = self._since
+        now = connection.now()
+        is_complete = True
         prefixes = [keys.changed(name) for name in runner.registry.names(runner.leases.peers)]
         ranges = [Range(each + keys.time(since), keys.after(each)) for each in prefixes]
         firsts = await connection.read(
@@ -68,7 +72,8 @@ class ChangedJobs:
 
     async def _try(self, job: JobRows) -> bool:
         """Continue a job if it matches. Returns False if it has to be tried again."""
-        runner, head = self._runner, job.head
+        runner = self._runner
+        head = job.head
         flow = runner.registry.flow_of(head, runner.leases.peers)
         is_changed = head.pause_reason == "flow-changed"
         if flow is None or not is_changed or self._mark(head) in self._mismatches:

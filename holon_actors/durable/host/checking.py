@@ -63,7 +63,9 @@ def _are_one_snapshot(records: list[Record]) -> bool:
 
 class _DryRun:
     def __init__(self, program: Program, engine: Engine, head: Head) -> None:
-        self._program, self._engine, self._head = program, engine, head
+        self._program = program
+        self._engine = engine
+        self._head = head
         self._harmless: deque[Call] = deque()  # pure steps and new sleeps
 
     async def run(self) -> Pause | None:
@@ -95,13 +97,14 @@ class _DryRun:
                 "flow-changed", name, f"step {name!r} has run, but the code does not call it"
             )
         call = self._harmless.popleft()
-        record = Record(0, call.kind, call.name, b"", 0, "", 0, "", False, False, 0.0, "done")
+        record = Record.without_call(seq=0, kind=call.kind, name=call.name, at=0.0)
         try:
             record.data = await self._data_of(call)
         except CodecError as error:
             return pause_for(error, f"the result of step {call.name!r}", call.name)
         except Exception as error:  # noqa: BLE001  # the outcome of the step
-            record.status, record.data = "failed", dump_error(error)
+            record.status = "failed"
+            record.data = dump_error(error)
         if not call.future.done():
             call.record = record
             self._program.deliver(call)
@@ -110,7 +113,8 @@ class _DryRun:
     async def _data_of(self, call: Call) -> bytes:
         if call.context is None:
             return b"" if call.value is None else values.dump(call.value)
-        context, step = call.context.copy(), call.subject
+        context = call.context.copy()
+        step = call.subject
         context.run(active_probe.set, None)
         context.run(current_step.set, StepInfo(self._head.id, call.key.text))
         execution = context.run(submit_valid, self._engine, step.flow, call.value, step.isolation)

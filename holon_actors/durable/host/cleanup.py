@@ -22,7 +22,8 @@ async def delete_expired(connection: StoreConnection, unreadable: Unreadable) ->
     snapshot = await connection.read(
         [keys.until(keys.EXPIRIES, connection.now(), _EXPIRED)], retry_config_errors=True
     )
-    (rows,), at = snapshot.rows, len(keys.EXPIRIES) + 8
+    (rows,) = snapshot.rows
+    at = len(keys.EXPIRIES) + 8
     writes = [
         Write(row.key, row.stamp, connection.new_row_version(), None, deletes=[row.key[at + 1 :]])
         for row in rows

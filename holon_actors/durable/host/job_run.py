@@ -80,7 +80,8 @@ class JobRun:
 
     async def load(self) -> None:
         """Commit the claim, read the job's rows, and begin."""
-        connection, job_id = self.runner.connection, self.head.id
+        connection = self.runner.connection
+        job_id = self.head.id
         is_claimed = self.journal.durable()
         self.journal.flush()
         if not await is_claimed:
@@ -222,7 +223,8 @@ class JobRun:
             self.journal.flush()
 
     def _run_code(self, program: Program) -> None:
-        operations, is_over = self.operations, self.runner.time_slice.is_over
+        operations = self.operations
+        is_over = self.runner.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
             event = program.advance(is_over)
             self._take_changes(program)
@@ -253,7 +255,9 @@ class JobRun:
             permit.has_ended = True
             permit.free_slot()
             self.permits.pop(permit, None)
-        program.withdrawn, program.replay.exempted, program.unused = [], [], []
+        program.withdrawn = []
+        program.replay.exempted = []
+        program.unused = []
 
     def _note_caught_up(self, program: Program) -> None:
         if program.replay.is_complete:
@@ -263,7 +267,8 @@ class JobRun:
 
     def _make_progress(self, program: Program) -> bool:
         """Give the code a new result, or launch its steps. Returns False if it has to wait."""
-        operations, waits = self.operations, self.operations.waits
+        operations = self.operations
+        waits = self.operations.waits
         if self.head.stopping and program.stop_record is None:
             return self._stop(program)
         if operations.results:
@@ -279,7 +284,8 @@ class JobRun:
 
     def _take_next(self, program: Program) -> bool:
         """Act on the earliest thing that the last read has shown."""
-        head, waits = self.head, self.operations.waits
+        head = self.head
+        waits = self.operations.waits
         result = waits.peek()
         deadline = None if head.stopping else head.deadline
         if deadline is not None and deadline <= min(waits.read_at, (result or [deadline])[0]):
@@ -298,7 +304,8 @@ class JobRun:
 
     def _stop(self, program: Program) -> bool:
         """Cancel the function, once its steps and children have ended."""
-        operations, waits = self.operations, self.operations.waits
+        operations = self.operations
+        waits = self.operations.waits
         if operations.creating:
             return False
         if not self._is_stopping:
@@ -323,7 +330,9 @@ class JobRun:
 
     def _wait(self) -> None:
         """Wait for the next thing to happen, in memory or not."""
-        operations, waits, head = self.operations, self.operations.waits, self.head
+        operations = self.operations
+        waits = self.operations.waits
+        head = self.head
         is_busy = bool(operations.creating) or any(not c.has_lost for c in operations.steps)
         is_waiting = not (is_busy or operations.pending or operations.results)
         head.status = "waiting" if is_waiting else "running"
@@ -366,7 +375,8 @@ class JobRun:
             return
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_due = None, due
+        self._timer = None
+        self._timer_due = due
         if due is not None and self._reading is None:
             delay_s = LINGER_S if due <= 0 else min(max(due - connection.now(), 0) + 1e-3, 3600.0)
             self._timer = connection.loop.call_later(
@@ -374,7 +384,8 @@ class JobRun:
             )
 
     def _on_timer(self) -> None:
-        self._timer, self._must_read = None, True
+        self._timer = None
+        self._must_read = True
         self.wake()
 
     def _read_soon(self) -> None:
@@ -382,13 +393,16 @@ class JobRun:
             self._reading = self.runner.spawn(self._read())
 
     async def _read(self) -> None:
-        waits, head = self.operations.waits, self.head
+        waits = self.operations.waits
+        head = self.head
         if not await self.journal.durable():  # so that it does not find what was taken already
             return
-        self._must_read, markers = False, list(self._markers)
+        self._must_read = False
+        markers = list(self._markers)
         names, ranges = waits.plan_read()
         waits.take_read(names, await self.runner.connection.read(ranges, retry_config_errors=True))
-        self._reading, self._is_unread = None, False
+        self._reading = None
+        self._is_unread = False
         if self.is_closing:
             return
         if waits.is_cancelled and not head.stopping:
@@ -426,8 +440,11 @@ class JobRun:
         if self._is_closed:
             return
         self._is_closed = True
-        rows, end, now = self.journal.rows, self._end, self.runner.connection.now()
-        records, retention_s = self.journal.replay.records.values(), self.runner.retention_s
+        rows = self.journal.rows
+        end = self._end
+        now = self.runner.connection.now()
+        records = self.journal.replay.records.values()
+        retention_s = self.runner.retention_s
         if end == "released":
             self._release_rows(now)
         elif self.head.stopping:
@@ -442,7 +459,8 @@ class JobRun:
         self.journal.rows.is_changed = True
 
     def _release_rows(self, now: float) -> None:
-        operations, waits = self.operations, self.operations.waits
+        operations = self.operations
+        waits = self.operations.waits
         is_behind = self._is_unread or self._must_read or self._reading is not None
         has_work = bool(operations.pending or operations.results or waits.needs_read)
         if self.runner.is_draining:  # the next owner learns the flows of such children by a replay
@@ -453,7 +471,8 @@ class JobRun:
             self.journal.rows.evict(waits.due)
 
     def _finish(self, end: Finished, now: float) -> None:
-        rows, error = self.journal.rows, end.error
+        rows = self.journal.rows
+        error = end.error
         if isinstance(error, asyncio.CancelledError):
             error = ExecutionCancelled(self.head.flow)
         try:

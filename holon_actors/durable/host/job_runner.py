@@ -57,12 +57,10 @@ class JobRunner:
         retention_s: float,
     ) -> None:
         self.id = f"{connection.rng.getrandbits(48):012x}"
-        self.connection, self.registry, self.engine, self.context = (
-            connection,
-            registry,
-            engine,
-            context,
-        )
+        self.connection = connection
+        self.registry = registry
+        self.engine = engine
+        self.context = context
         self.retention_s = retention_s
         self.runs: dict[str, JobRun] = {}
         self.capabilities: dict[str, Any] = {}  # see `Lease.capabilities`
@@ -75,7 +73,8 @@ class JobRunner:
         self.time_slice = TimeSlice(connection.loop, connection.local_time, context)
         self.limits = Limits(connection, self.id, self.spawn)
         self.leases = Leases(self, lease_s)
-        self.poller, self.changed_jobs = Poller(self), ChangedJobs(self)
+        self.poller = Poller(self)
+        self.changed_jobs = ChangedJobs(self)
         self._renewal = PeriodicTask("lease", self.leases.renew)
         self._polling = PeriodicTask("poller", self.poller.poll)
         self.periodic_tasks = [
@@ -121,7 +120,8 @@ class JobRunner:
         self, work: Coroutine[Any, Any, None], context: Context | None = None
     ) -> asyncio.Task[None]:
         """Start a task that ends with the engine at the latest."""
-        loop, context = self.connection.loop, context or self.context.copy()
+        loop = self.connection.loop
+        context = context or self.context.copy()
         if loop.get_task_factory() is None:
             task = loop.create_task(work, context=context)
         else:  # an eager task could end before its caller has noted it
@@ -208,7 +208,8 @@ class JobRunner:
         """Store a new job, and start it here if it need not wait. Returns False if its id is
         taken.
         """
-        head, connection = job.head, self.connection
+        head = job.head
+        connection = self.connection
         flow = self.registry.flow_of(head, self.leases.peers)
         is_next = self.free_slots > 0 and not self.has_backlog and not self.is_blocked(head.flow)
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:

@@ -109,14 +109,24 @@ class Journal:
         record = call.record
         if record is None:
             record = call.record = Record(
-                *(self.replay.next_number(), call.kind, call.name, call.digest),
-                *(call.loop, call.scope, call.number, call.key.text),
-                *(call.has_effects, at_most_once, self._connection.now()),
+                seq=self.replay.next_number(),
+                kind=call.kind,
+                name=call.name,
+                digest=call.digest,
+                loop=call.loop,
+                scope=call.scope,
+                number=call.number,
+                key=call.key.text,
+                has_effects=call.has_effects,
+                at_most_once=at_most_once,
+                started_at=self._connection.now(),
             )
             self.replay.add(record)
-        record.status, record.at_most_once = status, at_most_once
+        record.status = status
+        record.at_most_once = at_most_once
         record.attempts += 1
-        record.finished_at, record.is_exempt = None, False
+        record.finished_at = None
+        record.is_exempt = False
         self.save(record)
         return record
 
@@ -137,7 +147,9 @@ class Journal:
         self._finish(record, "failed", data, error_text(data))
 
     def _finish(self, record: Record, status: str, data: bytes, error: str) -> None:
-        record.status, record.error, record.finished_at = status, error, self._connection.now()
+        record.status = status
+        record.error = error
+        record.finished_at = self._connection.now()
         record.data = data
         if record.seq in self.replay.records:
             self.rows.save_result(record, data)
@@ -145,7 +157,8 @@ class Journal:
     def receive(self, record: Record) -> None:
         """Record that the code receives a result now."""
         record.order = self.replay.next_number()
-        record.is_inserted, record.is_exempt = not self.replay.is_complete, False
+        record.is_inserted = not self.replay.is_complete
+        record.is_exempt = False
         self.save(record)
 
     def cancel(self, record: Record) -> None:
@@ -167,9 +180,11 @@ class Journal:
 
     def stop(self) -> Record:
         """Record that the function is cancelled now."""
-        seq, name = self.replay.next_number(), self.head.stopping or ""
-        record = Record(
-            seq, "stop", name, b"", 0, "", 0, "", False, False, self._connection.now(), "done"
+        record = Record.without_call(
+            seq=self.replay.next_number(),
+            kind="stop",
+            name=self.head.stopping or "",
+            at=self._connection.now(),
         )
         self.replay.add(record)
         self.receive(record)

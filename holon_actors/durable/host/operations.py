@@ -85,16 +85,21 @@ class Operations:
         self.pending[call] = None
 
     def _due(self, call: Call) -> float | None:
-        connection, subject = self._run.runner.connection, call.subject
+        connection = self._run.runner.connection
+        subject = call.subject
         match call.kind:
             case "sleep":
-                seconds, until = subject.seconds, subject.until
+                seconds = subject.seconds
+                until = subject.until
             case "backoff":
-                seconds, until = subject(connection.local_time()), None
+                seconds = subject(connection.local_time())
+                until = None
             case "timeout":
-                seconds, until = subject[0], None
+                seconds = subject[0]
+                until = None
             case _:
-                seconds, until = subject.timeout_s, None
+                seconds = subject.timeout_s
+                until = None
         return (
             until
             if seconds is None
@@ -105,7 +110,8 @@ class Operations:
 
     def _checkpoint(self, call: Call) -> None:
         """Record the start of a loop, or replace an iteration's records by its result."""
-        journal, record = self._journal, call.record
+        journal = self._journal
+        record = call.record
         if record is None:
             journal.succeed(journal.start_attempt(call, "running"), b"")
         else:
@@ -117,7 +123,8 @@ class Operations:
             for each in journal.replay.end_iteration(record):
                 journal.rows.discard(each)
             journal.succeed(record, data)
-            record.name, record.order = call.name, None
+            record.name = call.name
+            record.order = None
         self.results.append(call)
 
     def launch(self) -> bool:
@@ -145,7 +152,8 @@ class Operations:
         return True
 
     def _launch_child(self, call: Call) -> None:
-        run, record = self._run, call.record
+        run = self._run
+        record = call.record
         is_new = record is None or record.child is None or record.status == "cancelled"
         # The attempts of a retry have the same key, and each needs a job of its own.
         unique = f"{call.key.text} {self._journal.replay.next_number()}"
@@ -218,7 +226,9 @@ class Operations:
 
     def record(self, result: WaitResult) -> Call | None:
         """Record what has happened, and return the call that has its result by that."""
-        call, what, journal = result.call, result.what, self._journal
+        call = result.call
+        what = result.what
+        journal = self._journal
         self.waits.take(result)
         if result.key is not None:
             journal.rows.put(result.key, None)
@@ -244,12 +254,15 @@ class Operations:
         """Record the outcome of a child that was told to stop. If it was cancelled, it has no
         result, so that it runs again after a `resume`.
         """
-        call, outcome = self.record(result), result.what
+        call = self.record(result)
+        outcome = result.what
         assert isinstance(outcome, Outcome)
         if call is None or call.record is None:
             return
         if outcome.is_error and isinstance(load_error(outcome.data), JobCancelled):
-            call.record.status, call.record.error, call.record.is_exempt = "cancelled", "", True
+            call.record.status = "cancelled"
+            call.record.error = ""
+            call.record.is_exempt = True
             self._journal.rows.save_result(call.record, b"")
             self.pending[call] = None
         else:
@@ -257,7 +270,8 @@ class Operations:
 
     def _reject_if_invalid(self, call: Call, result: WaitResult) -> bool:
         """Move an event out of the way if it is not valid for the call. Returns whether."""
-        event, head = result.what, self._run.head
+        event = result.what
+        head = self._run.head
         assert isinstance(event, Event)
         assert result.key is not None
         try:

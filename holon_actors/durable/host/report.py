@@ -58,7 +58,9 @@ class Report:
             _log.warning(
                 "step %r requires %s, but runs on an engine without that: give `requires` to the"
                 " durable function %r, or call the step through flows.child",
-                *(step.name, missing_labels, head.flow),
+                step.name,
+                missing_labels,
+                head.flow,
             )
 
     def continued(self, head: Head) -> None:

@@ -184,8 +184,10 @@ class StepRun:
         return await call(self.call.value)
 
     async def _within_limits(self, _value: Any) -> Any:
-        run, runner = self._run, self._run.runner
-        shared, priority = self.call.place.permits, run.head.priority
+        run = self._run
+        runner = self._run.runner
+        shared = self.call.place.permits
+        priority = run.head.priority
         held = {permit.limit.key for permit in shared}
         own = [Permit(limit) for limit in self._limits() if limit.key not in held]
         try:
@@ -245,7 +247,8 @@ class StepRun:
 
     def _record_start(self) -> asyncio.Future[bool]:
         """Record the start. The future tells whether it is durable."""
-        journal, call = self._run.journal, self.call
+        journal = self._run.journal
+        call = self.call
         self._before = None if call.record is None else replace(call.record)
         record = journal.start_attempt(call, "running", at_most_once=self._step.at_most_once)
         record.may_have_run = self.has_started = True
@@ -254,7 +257,9 @@ class StepRun:
 
     def _submit(self, is_durable: asyncio.Future[bool]) -> Execution[Any]:
         """Call the step's function, now that the wait for the commit of its start has ended."""
-        run, step, record = self._run, self._step, self.call.record
+        run = self._run
+        step = self._step
+        record = self.call.record
         assert record is not None
         if is_durable.cancelled() or self._is_interrupted or run.journal.is_fenced:
             self._undo_start(record, self._before)
@@ -271,7 +276,8 @@ class StepRun:
             self._run.journal.discard(record)
             self.call.record = None
             return
-        record.attempts, record.may_have_run = before.attempts, before.may_have_run
+        record.attempts = before.attempts
+        record.may_have_run = before.may_have_run
         record.status = "cancelled" if record.status == "cancelled" else before.status
         self._run.journal.save(record)
 
@@ -291,7 +297,8 @@ class StepRun:
         self._run.step_finished(self)
 
     def _succeed(self, result: Any) -> None:
-        record, name = self.call.record, self._step.name
+        record = self.call.record
+        name = self._step.name
         assert record is not None
         try:
             self._run.journal.succeed(record, values.dump(result))
@@ -313,7 +320,8 @@ class StepRun:
 
     def _note_interruption(self, error: BaseException) -> None:
         """Count it as a crash unless the engine drains, so that the step does not run for ever."""
-        run, record = self._run, self.call.record
+        run = self._run
+        record = self.call.record
         assert record is not None
         if record.status == "running":
             record.status = "interrupted"
@@ -322,7 +330,8 @@ class StepRun:
             run.runner.report.interrupted(run.head, self._step, error)
 
     def _fail(self, error: BaseException) -> None:
-        journal, step = self._run.journal, self._step
+        journal = self._run.journal
+        step = self._step
         if isinstance(error, EngineClosed) and self._run.runner.engine.state != "running":
             self._run.release()
             return

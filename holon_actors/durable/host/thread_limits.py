@@ -54,7 +54,8 @@ class ThreadLimit:
     """The threads of the steps with one name."""
 
     def __init__(self, runner: JobRunner, name: str) -> None:
-        self._runner, self._name = runner, name
+        self._runner = runner
+        self._name = name
         self._limit = THREADS_MIN
         self._admitted: dict[StepRun, None] = {}
         self._waiting: dict[StepRun, tuple[int, asyncio.Future[None]]] = {}  # with their priority
@@ -103,13 +104,17 @@ class ThreadLimit:
 
     async def _adjust(self) -> None:
         """Raise the limit again and again while steps wait, unless their threads compete."""
-        clock, competing, doubts = self._runner.connection.local_time, 0, 0
+        clock = self._runner.connection.local_time
+        competing = 0
+        doubts = 0
         try:
             while self._waiting:
                 sample = await self._sample()
                 is_contended = sample.active >= 0.25 and takes_long_to_get_gil(clock)
                 if is_contended and sample.cpu >= 0.25:
-                    self._limit, competing, doubts = THREADS_MIN, competing + 1, _DOUBTED_SAMPLES
+                    self._limit = THREADS_MIN
+                    competing = competing + 1
+                    doubts = _DOUBTED_SAMPLES
                     if competing == _WARN_SAMPLES:
                         self._warn()
                 elif doubts:
@@ -117,7 +122,8 @@ class ThreadLimit:
                 elif is_contended:  # its threads may only wait for others
                     self._limit += 1
                 elif sample.started >= 0.5 and self._waiting:
-                    self._limit, competing = 2 * self._limit, 0
+                    self._limit = 2 * self._limit
+                    competing = 0
                 self._admit()
         finally:
             self._is_sampling = False
@@ -128,9 +134,11 @@ class ThreadLimit:
             step for step in steps if step.execution is not None and step.execution.started
         }
         # Afterwards, so that a thread which has just begun is not taken for one that waits.
-        before, process_s = self._cpu_times(), time.process_time()
+        before = self._cpu_times()
+        process_s = time.process_time()
         await asyncio.sleep(_SAMPLE_S)
-        after, process_s = self._cpu_times(), time.process_time() - process_s
+        after = self._cpu_times()
+        process_s = time.process_time() - process_s
         executions = before.keys() & after.keys() & {step.execution for step in started_steps}
         used = [after[each] - before[each] for each in executions if after[each] > before[each]]
         started_steps.update(step for step in steps if step not in self._admitted)
@@ -149,5 +157,6 @@ class ThreadLimit:
             _log.warning(
                 "step %r is CPU-bound and holds the GIL, so only %d of its calls run at once: to"
                 ' use all cores, give it isolation="process"',
-                *(self._name, THREADS_MIN),
+                self._name,
+                THREADS_MIN,
             )

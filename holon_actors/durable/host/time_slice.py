@@ -27,7 +27,9 @@ class TimeSlice:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, clock: Callable[[], float], context: Context
     ) -> None:
-        self._loop, self._clock, self._context = loop, clock, context
+        self._loop = loop
+        self._clock = clock
+        self._context = context
         self._ends_at = inf if is_simulated(loop) else None  # there, work takes no time
         self._is_scheduled = False
         self._arrivals = count()
@@ -43,7 +45,8 @@ class TimeSlice:
 
     async def wait(self) -> None:
         """Return when there is time for more work."""
-        arrival, is_first = next(self._arrivals), False
+        arrival = next(self._arrivals)
+        is_first = False
         while self.is_over() and not is_first:  # or new work could always use up the slice
             future: asyncio.Future[bool] = self._loop.create_future()
             heappush(self._waiting, (arrival, future))
@@ -55,7 +58,9 @@ class TimeSlice:
             self._loop.call_soon(self._renew, context=self._context)
 
     def _renew(self) -> None:
-        self._ends_at, self._is_scheduled, woken = None, False, 0
+        self._ends_at = None
+        self._is_scheduled = False
+        woken = 0
         while self._waiting and woken < _WOKEN:
             if not (future := heappop(self._waiting)[1]).done():
                 future.set_result(woken == 0)

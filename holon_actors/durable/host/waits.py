@@ -130,7 +130,8 @@ class Waits:
         self._has_more = {None} if len(messages) == _MESSAGES else set()
         self._has_too_many = names is None and len(events[0]) == self._events_limit
         self._has_all = names is None and not self._has_too_many
-        self._events, self._firsts = {}, []
+        self._events = {}
+        self._firsts = []
         for row in events[0] if self._has_all else ():
             event = Event.of(row.value)
             self._events.setdefault(event.name, deque()).append((row.key, event))
@@ -149,7 +150,8 @@ class Waits:
         """Return the earliest event that a call waits for."""
         while self._firsts:
             at, name = self._firsts[0]
-            calls, events = self._by_name.get(name), self._events[name]
+            calls = self._by_name.get(name)
+            events = self._events[name]
             if calls and events and events[0][1].sent_at == at:
                 return WaitResult(at, next(iter(calls)), *events[0])
             heappop(self._firsts)

@@ -69,7 +69,8 @@ class Attempts:
 
     def key_for(self, identity: object, new: Key) -> Key:
         """Return the key of the next call with this identity."""
-        known, at = self._keys.setdefault(identity, []), self._used.get(identity, 0)
+        known = self._keys.setdefault(identity, [])
+        at = self._used.get(identity, 0)
         self._used[identity] = at + 1
         if at == len(known):
             known.append(new if self._outer is None else self._outer.key_for(identity, new))

@@ -86,7 +86,9 @@ def _retry(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
     async def run(value: Any) -> Any:
         place = current_place.get()
-        attempts, program, failed = Attempts(place.attempts), place.program, 0
+        attempts = Attempts(place.attempts)
+        program = place.program
+        failed = 0
         while True:
             try:
                 return await run_at(place._replace(attempts=attempts), call, value)
@@ -121,9 +123,12 @@ def _timeout(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     (call,) = calls
 
     async def run(value: Any) -> Any:
-        place, watch, task = current_place.get(), Watch(), asyncio.current_task()
+        place = current_place.get()
+        watch = Watch()
+        task = asyncio.current_task()
         assert task is not None
-        program, cancels = place.program, task.cancelling()
+        program = place.program
+        cancels = task.cancelling()
         timer = program.request("timeout", name, subject=(body.limit_s, watch))
         # A task of its own: before Python 3.13, a `TaskGroup` whose child has failed leaves its
         # task counted as cancelled, which would look like a cancellation from outside.
@@ -185,7 +190,8 @@ async def _awaited(piece: Callable[[], Any]) -> Any:
 def _branches(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     """Return the callable of `parallel` or `split`."""
     body: Any = flow.body
-    is_split, concurrency = body.kind == "split", None if _is_concurrent(flow) else 1
+    is_split = body.kind == "split"
+    concurrency = None if _is_concurrent(flow) else 1
     branches = [*zip((part.selector for part in body.parts), calls, strict=True)][is_split:]
 
     async def run(value: Any) -> Any:
@@ -201,7 +207,8 @@ def _branches(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
 def _items(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     """Return the callable of `map` or `filter`."""
-    label, part = flow.label, flow.body.parts[0].flow
+    label = flow.label
+    part = flow.body.parts[0].flow
     concurrency = getattr(flow.body, "concurrency", None) or (None if _is_concurrent(flow) else 1)
 
     async def each(at: int, item: Any) -> Any:
@@ -244,7 +251,8 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         raise first_of(errors)
 
     async def run(value: Any) -> Any:
-        place, watches = current_place.get(), [Watch() for _ in calls]
+        place = current_place.get()
+        watches = [Watch() for _ in calls]
 
         async def branch(at: int) -> Any:
             own = watches[at]
@@ -274,18 +282,21 @@ def _iterating(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     iteration's number and result replaces the records of its steps.
     """
     times: int | None = getattr(flow.body, "times", None)
-    label, has_effects = flow.label, not flow.meta.pure
+    label = flow.label
+    has_effects = not flow.meta.pure
 
     async def run(value: Any) -> Any:
         outer = current_place.get()
-        program, digest = outer.program, outer.program.digest(name, flow, value)
+        program = outer.program
+        digest = outer.program.digest(name, flow, value)
         first = program.request("loop", name, digest, has_effects=has_effects)
         done, value = await program.result_of(first) or (0, value)
         record = first.record
         assert record is not None
         tasks: set[object] = set()
         inside = outer._replace(loop=record.seq, scope="", attempts=None)
-        inside, saved = inside._replace(task_sets=(*outer.task_sets, tasks)), done
+        inside = inside._replace(task_sets=(*outer.task_sets, tasks))
+        saved = done
         while times is None or done < times:
             inside = inside._replace(salt=f"{first.key.text}/{saved}")
             if times is None and not await run_at(inside, calls[0], value := single(value, label)):

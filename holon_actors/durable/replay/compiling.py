@@ -44,7 +44,8 @@ def compiled(flow: Flow[Any, Any]) -> AsyncCall:
 
 def step_name(flow: Flow[Any, Any]) -> str:
     """Return the name in the records of a flow. An unnamed combinator has those of its parts."""
-    name, parts = flow.meta.name, flow.body.parts
+    name = flow.meta.name
+    parts = flow.body.parts
     if name != flow.body.kind or not parts:
         return name
     return "|".join(step_name(part.flow) for part in parts)
@@ -112,7 +113,8 @@ def _limited(call: AsyncCall, limits: tuple[Limit, ...]) -> AsyncCall:
 
 
 def _as_step(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
-    step, has_effects = _step_of(flow, inherited), not flow.meta.pure
+    step = _step_of(flow, inherited)
+    has_effects = not flow.meta.pure
     values.allow_flow(flow)
 
     async def run(value: Any) -> Any:
@@ -125,7 +127,9 @@ def _as_step(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
 
 
 def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
-    name, inner, pacing = step_name(flow), flow, []
+    name = step_name(flow)
+    inner = flow
+    pacing = []
     while inner.body.kind in _PACING:
         pacing.append(inner)
         inherited = _inherited_by_parts(inner, inherited)

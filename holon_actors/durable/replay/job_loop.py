@@ -25,7 +25,9 @@ from holon_actors.durable.replay.calls import current_place
 __all__ = ["JobLoop", "Unwind"]
 
 _LIBRARIES = (
-    *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")),
+    sysconfig.get_path("stdlib"),
+    sysconfig.get_path("purelib"),
+    sysconfig.get_path("platlib"),
     dirname(holon_actors.__file__),  # noqa: PTH120
     "<frozen",
 )
@@ -97,7 +99,8 @@ class JobLoop(asyncio.AbstractEventLoop):
 
     def run(self, max_callbacks: int | None = None) -> None:
         """Run callbacks until all tasks wait."""
-        ready, outer = self._ready, asyncio._get_running_loop()
+        ready = self._ready
+        outer = asyncio._get_running_loop()
         if not ready:
             return
         # From Python 3.14 on, a thread has one current task for all its loops.

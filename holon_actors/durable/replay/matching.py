@@ -142,7 +142,8 @@ class Replay:
             del self._deliverable[call.record.order or 0]
 
     def _match(self, call: Call, record: Record) -> None:
-        call.record, call.key.text = record, record.key
+        call.record = record
+        call.key.text = record.key
         del self._unrequested[record.seq]
         self._owed.pop(record.seq, None)
         self._newest_requested = max(self._newest_requested, record.seq)
@@ -261,7 +262,8 @@ class Replay:
         """Leave out a record. It counts as a call, so that later calls find their own records."""
         self._owed.pop(record.seq, None)
         self._passed.add(record.seq)
-        counts, identity = self._counts.setdefault(record.loop, {}), _identity(record)
+        counts = self._counts.setdefault(record.loop, {})
+        identity = _identity(record)
         counts[identity] = max(counts.get(identity, 0), record.number + 1)
         if record.kind in _TIMERS:  # a later sleep is another one
             del self._unrequested[record.seq]
@@ -306,7 +308,8 @@ class Replay:
         return Start(calls)
 
     def _pause(self) -> Pause:
-        owed, new = self.first_owed, next(iter(self._new), None)
+        owed = self.first_owed
+        new = next(iter(self._new), None)
         assert owed is not None
         if new is None:
             change = "no longer calls it"

@@ -83,7 +83,8 @@ class Program(Recorder):
                 context_variable.set(FlowContext(values.load_as(given.context, Any)))
         except CodecError as error:
             self.abort(pause_for(error, "its input cannot be read", None))
-        self.has_input, self.input = True, value
+        self.has_input = True
+        self.input = value
         current_caller.set(head.caller)
         current_trace.set((given.trace and TraceContext.parse(*given.trace)) or None)
         current_step.set(StepInfo(head.id, None))

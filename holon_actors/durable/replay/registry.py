@@ -72,7 +72,8 @@ class Registry:
 
     def find_fallbacks(self) -> None:
         """Add the flows that the code of the registered ones may start as children."""
-        pending, seen = [served.flow for served in self.catalog], set()
+        pending = [served.flow for served in self.catalog]
+        seen = set()
         while pending:
             for stage in (each for each in stages_of(pending.pop()) if each not in seen):
                 seen.add(stage)

@@ -71,7 +71,8 @@ def check_resume(head: Head, records: Sequence[Record], *, force: bool) -> None:
 
 def prepare_resume(job: JobRows, records: Sequence[Record], now: float, *, force: bool) -> None:
     """Put a failed or paused job into the queue, so that the step that stopped it runs again."""
-    head, cause = job.head, _cause(job.head, records)
+    head = job.head
+    cause = _cause(job.head, records)
     if cause is not None:
         for record in _later(cause, records):
             record.is_exempt = True
@@ -82,7 +83,8 @@ def prepare_resume(job: JobRows, records: Sequence[Record], now: float, *, force
         _reset(job, cause)
     if head.timeout_s is not None and head.deadline is not None and head.deadline <= now:
         head.deadline = now + head.timeout_s
-    head.is_forced, head.stopping = force, None
+    head.is_forced = force
+    head.stopping = None
     job.put(keys.outcome(head.id), None)
     job.put(keys.messages(head.id, head.nonce), None)
     if head.parent is not None:
@@ -123,7 +125,9 @@ def _reset(job: JobRows, record: Record) -> None:
     if record.kind in ("timeout", "stop"):
         job.discard(record)
     elif record.status != "done":
-        record.status, record.error, record.crashes = "interrupted", "", 0
+        record.status = "interrupted"
+        record.error = ""
+        record.crashes = 0
         record.order = record.finished_at = record.due = None
         record.is_exempt = record.is_inserted = False
         job.save_result(record, b"")

@@ -29,7 +29,8 @@ def child_nonce(parent: Head, child_id: str) -> bytes:
 
 
 def _index_rows(head: Head) -> dict[bytes, bytes]:
-    name, reference = keys.text(head.id), pack(head.id, head.nonce)
+    name = keys.text(head.id)
+    reference = pack(head.id, head.nonce)
     created = keys.time(head.created_at) + name
     rows = {keys.listed(head.status, head.flow) + created: reference}
     if head.owner is not None:
@@ -88,7 +89,9 @@ class JobRows:
         is_large = len(data) > _INLINE_MAX
         if is_large or record.is_large:
             self.put(self._prefix + b"v" + keys.number(record.seq), data if is_large else None)
-        record.data, record.inline, record.is_large = data, b"" if is_large else data, is_large
+        record.data = data
+        record.inline = b"" if is_large else data
+        record.is_large = is_large
         self.save(record)
 
     def discard(self, record: Record) -> None:
@@ -120,15 +123,15 @@ class JobRows:
         for at, reference in enumerate(self._recipients):
             rows[INBOX_MARKERS + keys.number(row_version) + keys.number(at)] = reference
         if (state := self._state()) != self._indexed_state:
-            before, self._indexed, self._indexed_state = (
-                self._indexed,
-                _index_rows(self.head),
-                state,
-            )
+            before = self._indexed
+            self._indexed = _index_rows(self.head)
+            self._indexed_state = state
             rows.update({key: None for key in before if key not in self._indexed})
             rows.update({key: new for key, new in self._indexed.items() if before.get(key) != new})
-        self.has_sent_message, self.is_changed = bool(self._recipients), False
-        self._records, self._recipients = {}, {}
+        self.has_sent_message = bool(self._recipients)
+        self.is_changed = False
+        self._records = {}
+        self._recipients = {}
         expected, self.row_version = self.row_version, row_version
         puts = [(key, value) for key, value in rows.items() if value is not None]
         deletes = [key for key, value in rows.items() if value is None]
@@ -152,21 +155,27 @@ class JobRows:
     def claim(self, engine: str) -> None:
         """Give the job to an engine."""
         head = self.head
-        head.owner, head.ready_at, head.wake_at = engine, None, None
-        head.status, head.has_started = "running", True
+        head.owner = engine
+        head.ready_at = None
+        head.wake_at = None
+        head.status = "running"
+        head.has_started = True
         self._forget_stop()
 
     def enqueue(self, now: float) -> None:
         """Put the job into the queue, without an owner."""
         head = self.head
-        head.owner, head.wake_at = None, None
+        head.owner = None
+        head.wake_at = None
         head.ready_at = now if head.ready_at is None else head.ready_at
         head.status = "waiting" if head.status == "waiting" else "queued"
         self._forget_stop()
 
     def evict(self, wake_at: float | None) -> None:
         """Leave the waiting job without an owner, until a time or until a message arrives."""
-        self.head.status, self.head.owner, self.head.wake_at = "waiting", None, wake_at
+        self.head.status = "waiting"
+        self.head.owner = None
+        self.head.wake_at = wake_at
 
     def pause(self, reason: str, detail: str, now: float) -> None:
         """Pause the job."""
@@ -177,7 +186,8 @@ class JobRows:
     def finish(self, status: JobStatus, data: bytes, now: float, retention_s: float) -> Outcome:
         """End the job with a result or, unless it is "done", with an error."""
         assert status in FINISHED
-        head, outcome = self.head, Outcome(status != "done", data, now)
+        head = self.head
+        outcome = Outcome(status != "done", data, now)
         self._stop(status, error_text(data) if outcome.is_error else "", now)
         head.expires_at = now + retention_s
         self.put(self._prefix + b"o", outcome.packed())
@@ -201,7 +211,9 @@ class JobRows:
         for record in records:
             if record.has_result or record.status == "cancelled":
                 continue
-            record.status, record.finished_at, record.is_exempt = "cancelled", now, True
+            record.status = "cancelled"
+            record.finished_at = now
+            record.is_exempt = True
             self.save(record)
             if record.child is not None:
                 self.cancel_child(record)
@@ -216,7 +228,9 @@ class JobRows:
 
     def _stop(self, status: JobStatus, error: str, now: float) -> None:
         head = self.head
-        head.status, head.error, head.stopped_at = status, error, now
+        head.status = status
+        head.error = error
+        head.stopped_at = now
         head.owner = head.ready_at = head.wake_at = head.pause_reason = None
         head.is_forced = False
 

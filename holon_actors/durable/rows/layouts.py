@@ -147,6 +147,24 @@ class Record(Layout):
     inline: bytes = b""  # the result, or the error; for a sleep its length, from its start on
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
+    @classmethod
+    def without_call(cls, *, seq: int, kind: Kind, name: str, at: float) -> Record:
+        """Return a finished record that no call of the job's code will match."""
+        return cls(
+            seq=seq,
+            kind=kind,
+            name=name,
+            digest=b"",
+            loop=0,
+            scope="",
+            number=0,
+            key="",
+            has_effects=False,
+            at_most_once=False,
+            started_at=at,
+            status="done",
+        )
+
     @property
     def has_result(self) -> bool:
         """True if the step has returned or raised."""

@@ -85,15 +85,18 @@ class Times:
         if self.every is not None:
             number = max(until // self.every - after // self.every, 0)
             return number, until // self.every * self.every if number else after
-        number, last = 0, after
+        number = 0
+        last = after
         for time in self.after(after):
             if time > until or number == limit:
                 break
-            number, last = number + 1, time
+            number = number + 1
+            last = time
         while (time_after := self.next_after(last)) is not None and time_after <= until:
             later = self.next_after((time_after + until) // 2)  # a bisection
             if later is not None and later <= until:
                 last = later
             else:
-                last, until = time_after, (time_after + until) // 2
+                last = time_after
+                until = (time_after + until) // 2
         return number, last

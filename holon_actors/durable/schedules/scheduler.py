@@ -107,14 +107,13 @@ class _Declared:
     periodic_task: PeriodicTask
 
     def __init__(self, runner: JobRunner, schedule: Schedule, flow: str) -> None:
-        self.name, self.times = schedule.name, schedule._times
+        self.name = schedule.name
+        self.times = schedule._times
         self.is_waiting = False  # for the previous job
-        self._runner, self._connection, self._schedule, self._flow = (
-            runner,
-            runner.connection,
-            schedule,
-            flow,
-        )
+        self._runner = runner
+        self._connection = runner.connection
+        self._schedule = schedule
+        self._flow = flow
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
 
@@ -122,7 +121,8 @@ class _Declared:
         """Do what is due. Returns the seconds until the next look."""
         ranges = [keys.only(schedule_key(self.name)), keys.under(keys.LEASES)]
         snapshot = await self._connection.read(ranges, retry_config_errors=retry_config_errors)
-        now, found = time_of(snapshot.now), next(iter(snapshot.rows[0]), None)
+        now = time_of(snapshot.now)
+        found = next(iter(snapshot.rows[0]), None)
         self._since = now if self._since is None else self._since
         leases = Peers.of(snapshot.rows[1], snapshot.now).leases
         declared = [times for each in leases if (times := declared_by(each, self.name))]
@@ -155,7 +155,8 @@ class _Declared:
         )
 
     async def _fire(self, row: ScheduleRow, row_version: int, now: int, since: int) -> float | Idle:
-        schedule, previous = self._schedule, row.last_job
+        schedule = self._schedule
+        previous = row.last_job
         self.is_waiting = not schedule.overlap
         max_jobs = BATCH if schedule.overlap else 0 if await self._is_unfinished(previous) else 1
         self.is_waiting = not max_jobs
@@ -196,7 +197,8 @@ class _Declared:
 
     async def _write(self, row: ScheduleRow, expected: int, planned: Plan) -> bool:
         """Store a plan, or its first jobs if they are large. Returns whether it was applied."""
-        connection, row_version = self._connection, self._connection.new_row_version()
+        connection = self._connection
+        row_version = self._connection.new_row_version()
         puts, times = await self._job_rows(planned.jobs, row_version)
         row = replace(
             row,
@@ -216,7 +218,8 @@ class _Declared:
         """Return the rows of the jobs for the first times, and those times. A job that somebody has
         submitted under the id of a time stays as it is.
         """
-        connection, size = self._connection, 0
+        connection = self._connection
+        size = 0
         puts: list[tuple[bytes, bytes]] = []
         heads = [keys.head(job_id_of(self.name, time)) for time in times]
         taken = await connection.get(heads, retry_config_errors=True)
