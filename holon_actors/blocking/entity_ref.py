@@ -57,7 +57,7 @@ class EntityRef(durable.EntityRef):
                 f" {self.type}.ref(...) there"
             )
         engine = self._engine
-        if engine._own_jobs is not None and engine._own_jobs.connection.loop is _running_loop():
+        if engine._own_loop is not None and engine._own_loop is _running_loop():
             raise BlockedLoop(str(self._name))
         find_loop: Callable[[], Loop] = vars(self).get("_find_loop", client_loop)
 

@@ -33,6 +33,7 @@ from holon_actors.flows.context import Context as FlowContext
 from holon_actors.flows.context import context_variable
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.meta import FlowMeta
+from holon_actors.flows.resources import CLASS_RESOURCES, resource
 from holon_actors.flows.running import NO_ORIGIN, current_caller, current_origin, current_step
 from holon_actors.runtime import Engine, EngineClosed
 from holon_actors.runtime.nesting import current_execution, held_permits, inherited_deadline
@@ -125,6 +126,13 @@ class DurableEngine(JobClient):
     def _has_work(self) -> bool:
         return len(self._registry.catalog) > 0 or bool(self._entities.types)
 
+    @property
+    def _own_loop(self) -> asyncio.AbstractEventLoop | None:
+        """The event loop on which the engine runs in this process, if it does."""
+        if self._own_jobs is None or self._state not in _STARTED or self._pid != os.getpid():
+            return None
+        return self._own_jobs.connection.loop
+
     def ref(self, entity: type[Entity[Any]] | str, key: str) -> EntityRef:
         """Return the reference to an entity, by its class or the name of that, and a key of 1 to
         512 characters. Every key exists, and is activated by its first message.
@@ -214,7 +222,16 @@ class DurableEngine(JobClient):
         )
         if self._jobs.connection.had_outage:  # so the other engines have missed renewals too
             runner.leases.note_outage()
-        scheduler = Scheduler(runner, self._schedules)
+        scheduler = Scheduler(
+            self._schedules,
+            connection=jobs.connection,
+            context=context,
+            leases=runner.leases,
+            capacity=runner.capacity,
+            report=runner.report,
+            on_created=runner.poll_soon,
+        )
+        runner.periodic_tasks += scheduler.periodic_tasks
 
         def on_unloaded(head: Head, outcome: Outcome | None) -> None:
             jobs.outcomes.notify(head, outcome)
@@ -226,14 +243,14 @@ class DurableEngine(JobClient):
         self._parts.callback(self.system.remove_metrics, metrics.read)
         self._parts.push_async_callback(self._stop_runner, runner, jobs)
         self._parts.callback(self._entities.abort)
-        await self._entities.start(runner, jobs)
+        await self._entities.start(runner, jobs, self.system)
         async with jobs.connection.time_limit():
             await runner.leases.renew(retry_config_errors=False)
             await scheduler.start()
         jobs.runner = runner
         self._own_jobs = jobs
         self._pid = os.getpid()
-        first_work = runner.spawn(_first_work(runner))
+        first_work = runner.tasks.spawn(_first_work(runner))
         await asyncio.wait([first_work], timeout=min(_FIRST_WORK_S, self._lease_s / 4))
         first_work.cancel()
         self._supervisor = context.run(
@@ -346,3 +363,18 @@ def _labels_of(labels: str | Iterable[str]) -> tuple[str, ...]:
     except ConfigError:
         expected = 'a label such as "gpu", without spaces or commas, or a list of them'
         raise ConfigError(f"DurableEngine(labels={labels!r}): expected {expected}") from None
+
+
+@resource(scope="call")
+def durable_engine() -> DurableEngine:
+    """Return the engine for `needs(DurableEngine)`."""
+    engine: DurableEngine | None = current_engine.get()
+    if engine is None:
+        raise ConfigError(
+            "needs(DurableEngine) works only in a step of a job, or on a server with store=, and"
+            ' not with isolation="process"'
+        )
+    return engine
+
+
+CLASS_RESOURCES[__name__, "DurableEngine"] = durable_engine

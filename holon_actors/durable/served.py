@@ -168,7 +168,7 @@ class ServedJobs:
     def release(self) -> None:
         """Start no further step, and leave all jobs to other engines. Calls still store jobs."""
         if (runner := self.durable._runner) is not None:
-            runner.spawn(runner.drain(None))
+            runner.tasks.spawn(runner.drain(None))
 
     async def drain(self, timeout: float) -> None:
         """Release the jobs if no other server uses the engine, and end the waits of calls."""

@@ -30,7 +30,7 @@ async def test_the_timeout_of_an_ask_follows_the_clock_of_its_node(world, offset
             await engine.ref(Sleeper, "a").ask(8, timeout=5)
         return world.sim.time() - began
 
-    assert await engine._runner.spawn(ask()) == pytest.approx(5, abs=0.1)
+    assert await engine._runner.tasks.spawn(ask()) == pytest.approx(5, abs=0.1)
 
 
 @simulated

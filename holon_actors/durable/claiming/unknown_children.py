@@ -6,16 +6,16 @@ outside of any memory, and has to be replayed for that.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.owned_jobs import Claim
+from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import unpack
 from holon_actors.storage.store import Range
-
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["UnknownChildren"]
 
@@ -25,23 +25,32 @@ _EVERY_S = 2.0
 class UnknownChildren:
     """Replays the parent of the first queued job of each flow that this engine does not know."""
 
-    def __init__(self, runner: JobRunner) -> None:
-        self._runner = runner
+    def __init__(
+        self,
+        connection: StoreConnection,
+        registry: Registry,
+        leases: Leases,
+        unreadable: Unreadable,
+        claim: Claim,
+    ) -> None:
+        self._connection = connection
+        self._registry = registry
+        self._leases = leases
+        self._unreadable = unreadable
+        self._claim = claim
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
 
     async def check(self) -> Idle:
         """Look at the queue of each flow."""
-        runner = self._runner
         start = keys.QUEUE
         parents: set[bytes] = set()
-        flow_versions = [name for lease in runner.leases.peers.leases for name, _ in lease.flows]
+        registered = [name for lease in self._leases.peers.leases for name, _ in lease.flows]
         known = {
-            keys.queue(name)
-            for name in (*flow_versions, *runner.registry.names(runner.leases.peers))
+            keys.queue(name) for name in (*registered, *self._registry.names(self._leases.peers))
         }
         while True:
             wanted = Range(start, keys.after(keys.QUEUE), 1)
-            (rows,) = (await runner.connection.read([wanted], retry_config_errors=True)).rows
+            (rows,) = (await self._connection.read([wanted], retry_config_errors=True)).rows
             if not rows:
                 self._replayed &= parents
                 return Idle(_EVERY_S)
@@ -53,24 +62,23 @@ class UnknownChildren:
 
     async def _parent_of(self, job_id: str) -> JobRows | None:
         """Return the nearest job above one that this engine can run."""
-        runner = self._runner
         job = await self._job(job_id)
         while job is not None and job.head.parent is not None:
             parent_id, nonce = job.head.parent
             job = await self._job(parent_id)
             if job is None or job.head.nonce != nonce:
                 break
-            if runner.registry.flow_of(job.head, runner.leases.peers) is not None:
+            if self._registry.flow_of(job.head, self._leases.peers) is not None:
                 return job
         return None
 
     async def _job(self, job_id: str) -> JobRows | None:
-        (row,) = await self._runner.connection.get([keys.head(job_id)], retry_config_errors=True)
-        return self._runner.unreadable.job_of(row)
+        (row,) = await self._connection.get([keys.head(job_id)], retry_config_errors=True)
+        return self._unreadable.job_of(row)
 
     async def _replay(self, parent: JobRows) -> None:
         head = parent.head
         if head.status == "waiting" and head.owner is None and head.nonce not in self._replayed:
-            claimed = self._runner.claim(parent)
+            claimed = self._claim(parent)
             if claimed is not None and await claimed:
                 self._replayed.add(head.nonce)

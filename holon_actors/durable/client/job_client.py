@@ -138,10 +138,9 @@ class JobClient:
     async def _final_state_of(self, job_id: str) -> FinalState:
         jobs = self._jobs
         is_local = jobs.runner is not None and job_id in jobs.runner.runs
-        step = None if jobs.runner is None else jobs.runner.running_step()
         try:
             wait = without_slot(jobs.outcomes.wait(job_id, is_local=is_local))
-            return await (wait if step is None else step.without_slot(wait))
+            return await (wait if jobs.runner is None else jobs.runner.without_slot(wait))
         finally:
             if jobs.runner is None:  # nobody shuts a client down
                 jobs.outcomes.close_if_idle()

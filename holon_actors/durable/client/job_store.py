@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Container, Sequence
 from contextvars import Context
 from dataclasses import replace
 from heapq import merge
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import Protocol, TypeVar
 
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.outcomes import Outcomes, not_found
@@ -27,13 +27,29 @@ from holon_actors.jobs import FINISHED, STATUSES, JobInfo
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import ABSENT, Range, Row, Store, Write
 
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import JobRunner
-
 __all__ = ["JobStore"]
+
+T = TypeVar("T")
 
 _INVALID_EVENTS_SHOWN = 100
 _EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized
+
+
+class LocalRunner(Protocol):
+    """An engine that runs jobs on the caller's event loop, so that they need not wait for a poll."""
+
+    @property
+    def runs(self) -> Container[str]:
+        """The ids of the jobs in its memory."""
+
+    async def create(self, job: NewJob) -> bool:
+        """Store a job, and start it if it need not wait. Returns False if its id is taken."""
+
+    def poll_soon(self) -> None:
+        """Poll without waiting for the next poll."""
+
+    def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
+        """Free the slot of the calling step during a wait, if the caller is one of its steps."""
 
 
 class JobStore:
@@ -45,7 +61,7 @@ class JobStore:
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
         self.connection = StoreConnection(store, context)
         self.outcomes = Outcomes(self.connection, context)
-        self.runner: JobRunner | None = None
+        self.runner: LocalRunner | None = None
         self._retention_s = retention_s
         self._unreadable = Unreadable()
         self.outcomes.is_local = lambda job_id: (

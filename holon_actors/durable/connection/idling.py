@@ -8,12 +8,24 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from dataclasses import replace
 from typing import NamedTuple, Protocol
 
-from holon_actors.storage.store import Store
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.layouts import Lease
+from holon_actors.storage.store import Range, Row, Store, Write
 
-__all__ = ["Cancellable", "Idle", "Renewal", "park", "sleep"]
+__all__ = [
+    "Cancellable",
+    "Idle",
+    "Renewal",
+    "is_renewal",
+    "park",
+    "renewed_lease",
+    "sleep",
+    "wake_times",
+]
 
 
 class Renewal(NamedTuple):
@@ -63,3 +75,35 @@ async def sleep(store: Store, idle: Idle, took_s: float) -> None:
         await is_due.wait()
     finally:
         parked.cancel()
+
+
+# --- for the simulation ---
+
+
+def wake_times(
+    idle: Idle, read: Callable[[Range], Sequence[Row]], renewed: Container[bytes]
+) -> Iterator[float]:
+    """Yield the times at which idle work may find something. `renewed` has the keys of the leases
+    that the simulation renews.
+    """
+    for prefix in idle.timers:
+        for row in read(keys.under(prefix, 1)):
+            yield keys.time_of(row.key[len(prefix) :])
+    if idle.watches_leases:
+        for row in read(keys.under(keys.LEASES)):
+            if row.key not in renewed:
+                yield Lease.of(row.value).until
+
+
+def is_renewal(write: Write, row: Row | None) -> bool:
+    """Return whether a write only extends the lease in `row`."""
+    if not write.key.startswith(keys.LEASES) or row is None or write.value is None:
+        return False
+    return replace(Lease.of(row.value), until=0) == replace(Lease.of(write.value), until=0)
+
+
+def renewed_lease(row: Row, now: float) -> Row:
+    """Return the row of a lease, as if it was renewed now."""
+    lease = Lease.of(row.value)
+    lease.until = now + lease.lease_s
+    return row._replace(value=lease.packed())

@@ -155,7 +155,7 @@ class Activation:
         """Handle an ask, without a task if nothing has to be waited for."""
         turns = self.turns
         is_ready = turn.lookup is None or turn.lookup.done()
-        is_ready = is_ready and not self.host.jobs.time_slice.is_over()
+        is_ready = is_ready and not self.host.time_slice.is_over()
         if turns.is_async or not turns.is_started or self._needs_inbox(turn) or not is_ready:
             return self._take_later(turn)
         return self._handle(turn)
@@ -181,7 +181,7 @@ class Activation:
         """Wait until the next turn may start. Returns False if the entity is lost."""
         if self.turns.is_async and not await self.commits.durable():
             return False
-        await self.host.jobs.time_slice.wait()
+        await self.host.time_slice.wait()
         return not self.commits.is_fenced
 
     def _handle(self, turn: Turn) -> Awaitable[None] | None:
@@ -254,7 +254,7 @@ class Activation:
                 self._send_reply(turn, reply, is_owner=True)
 
         if is_owner:
-            self.host.jobs.spawn(start())
+            self.host.tasks.spawn(start())
         else:
             self._send_reply(turn, MOVED, is_owner=False)
 

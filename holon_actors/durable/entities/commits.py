@@ -9,25 +9,39 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from contextvars import Context
+from typing import Any, Protocol
 
+from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.entities.reads import SharedReads
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
-
-if TYPE_CHECKING:
-    from holon_actors.durable.entities.host import EntityHost
 
 __all__ = ["Commits"]
 
 Callback = Callable[[bool], None]  # gets False if another activation owns the entity
 
 
+class CommitHost(Protocol):
+    """What the commits of all activations share."""
+
+    connection: StoreConnection
+    reads: SharedReads
+    context: Context
+
+    def call_soon(self, callback: Callable[[], None]) -> None:
+        """Call back in the next iteration of the event loop."""
+
+    def note_write(self, buffer: WriteBuffer) -> None:
+        """Act on the messages, jobs and reminders of a committed write."""
+
+
 class Commits:
     """The writes of one activation. `on_fenced` is called when it has lost the entity."""
 
     def __init__(
-        self, host: EntityHost, buffer: WriteBuffer, on_fenced: Callable[[], None]
+        self, host: CommitHost, buffer: WriteBuffer, on_fenced: Callable[[], None]
     ) -> None:
         self.is_fenced = False
         self._host = host

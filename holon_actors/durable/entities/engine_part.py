@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakKeyDictionary
 
+from holon_actors.actors import ActorSystem
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.host import EntityHost, types_of
+from holon_actors.durable.entities.refs import EntityEngine
 from holon_actors.durable.entities.router import Router
 from holon_actors.durable.entities.sends import RecentSends
 from holon_actors.durable.host.job_runner import JobRunner
 from holon_actors.typed_values.setting_checks import check_integer
-
-if TYPE_CHECKING:
-    from holon_actors.durable.engine import DurableEngine
 
 __all__ = ["Entities"]
 
@@ -25,7 +24,7 @@ class Entities:
     """The entity classes of an engine, their host once it runs, and a router per event loop."""
 
     def __init__(
-        self, engine: DurableEngine, classes: Iterable[type[Entity[Any]]], max_active: int
+        self, engine: EntityEngine, classes: Iterable[type[Entity[Any]]], max_active: int
     ) -> None:
         self.types = types_of(classes)
         self.host: EntityHost | None = None
@@ -47,14 +46,25 @@ class Entities:
             found = self._routers[jobs] = Router(self._engine, jobs.connection, self._sends)
         return found
 
-    async def start(self, runner: JobRunner, jobs: JobStore) -> None:
+    async def start(self, runner: JobRunner, jobs: JobStore, system: ActorSystem) -> None:
         """Host the entities, if there are any. Call this before the lease is written."""
         if self.types:
-            self.host = EntityHost(self._engine, runner, self.types, self._max_active)
+            self.host = EntityHost(
+                self._engine,
+                self.types,
+                self._max_active,
+                connection=runner.connection,
+                tasks=runner.tasks,
+                time_slice=runner.time_slice,
+                leases=runner.leases,
+                resources=runner.engine._workload.resources,
+                name_of_flow=runner.registry.name_of,
+                create_job=runner.create,
+            )
             self.host_router = self._router_of(jobs)
             self.host_router.host = self.host
             runner.periodic_tasks += self.host.periodic_tasks
-            await self.host.start(self._engine.system)
+            await self.host.start(system)
 
     async def drain(self, runner: JobRunner, timeout_s: float | None) -> None:
         """Release the jobs and the entities of an engine."""

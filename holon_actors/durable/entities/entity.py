@@ -78,7 +78,10 @@ class Entity(Generic[S]):
         handler, in a job and in a flow on a server with a store. Elsewhere use `engine.ref`.
         """
         engine = current_engine.get()
-        return bound_ref(cls._entity_name, key, None) if engine is None else engine.ref(cls, key)
+        ref: EntityRef = (
+            bound_ref(cls._entity_name, key, None) if engine is None else engine.ref(cls, key)
+        )
+        return ref
 
     # --- to override ---
 

@@ -7,15 +7,17 @@ import logging
 import math
 import re
 from collections import Counter, OrderedDict, deque
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
 from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.connection.background_tasks import BackgroundTasks
 from holon_actors.durable.connection.idling import Idle
 from holon_actors.durable.connection.periodic_tasks import PeriodicTask
-from holon_actors.durable.connection.store_connection import POLL_S
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 from holon_actors.durable.entities import placement
 from holon_actors.durable.entities.activation import Activation, EntityActor
 from holon_actors.durable.entities.entity import Entity
@@ -30,17 +32,16 @@ from holon_actors.durable.entities.messages import (
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.entities.polling import EntityPoller
 from holon_actors.durable.entities.reads import SharedReads
+from holon_actors.durable.entities.refs import EntityEngine
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.host.job_runner import JobRunner
+from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Reminder
 from holon_actors.errors import ConfigError
+from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.storage.store import ABSENT
-
-if TYPE_CHECKING:
-    from holon_actors.durable.engine import DurableEngine
 
 __all__ = ["EntityHost", "types_of"]
 
@@ -96,17 +97,32 @@ class EntityHost:
     gateway: EntityGateway
 
     def __init__(
-        self, owner: DurableEngine, runner: JobRunner, types: dict[str, EntityType], max_active: int
+        self,
+        owner: EntityEngine,
+        types: dict[str, EntityType],
+        max_active: int,
+        *,
+        connection: StoreConnection,
+        tasks: BackgroundTasks,
+        time_slice: TimeSlice,
+        leases: Leases,
+        resources: ResourceSet,
+        name_of_flow: Callable[[object], str | None],
+        create_job: Callable[..., Awaitable[bool]],
     ) -> None:
         self.owner = owner
-        self.jobs = runner
+        self.tasks = tasks
+        self.time_slice = time_slice
+        self.leases = leases
+        self.create_job = create_job
+        self._resources = resources
         self.types = types
-        self.id = runner.id
-        self.connection = runner.connection
-        self.context = runner.context
-        self.retention_s = runner.retention_s
-        self.name_of_flow = runner.registry.name_of
-        self.reads = SharedReads(runner.connection, runner.spawn)
+        self.id = leases.engine_id
+        self.connection = connection
+        self.context = tasks.context
+        self.retention_s = owner._retention_s
+        self.name_of_flow = name_of_flow
+        self.reads = SharedReads(connection, tasks.spawn)
         # By type, and then by key with the one that was used last at the end.
         self.active: dict[str, OrderedDict[str, Activation]] = {n: OrderedDict() for n in types}
         self.unreadable: dict[Name, int] = {}  # with the stamp of the head
@@ -126,7 +142,7 @@ class EntityHost:
         self._closing = 0
         self._address: str | None = None
         self._hosts = Hosts(())
-        self._hosts_of = runner.leases.peers
+        self._hosts_of = leases.peers
         self._balanced_for: object = None
         self._to_examine: deque[Activation] = deque()
         self._actor_count = 0
@@ -148,12 +164,12 @@ class EntityHost:
     def _announce(self) -> None:
         versions = {name: kind.version for name, kind in self.types.items()}
         capability = placement.capability(self._address, versions, is_draining=self.is_draining)
-        self.jobs.capabilities[placement.ENTITY_HOSTING] = capability
+        self.leases.capabilities[placement.ENTITY_HOSTING] = capability
 
     @property
     def hosts(self) -> Hosts:
         """All hosts, as of the last poll."""
-        peers = self.jobs.leases.peers
+        peers = self.leases.peers
         if peers is not self._hosts_of:
             self._hosts = Hosts(peers.leases)
             self._hosts_of = peers
@@ -168,13 +184,13 @@ class EntityHost:
 
     async def resources_of(self, kind: EntityType, hook: str) -> dict[str, Any]:
         """Return the resources of a hook, by parameter."""
-        resources = self.jobs.engine._workload.resources
+        resources = self._resources
         needed = kind.needs[hook].items()
         return {name: await resources.get_async(each, kind.name) for name, each in needed}
 
     def open_resources(self, kind: EntityType) -> dict[str, Any]:
         """Return the resources of `receive`, which are open."""
-        resources = self.jobs.engine._workload.resources
+        resources = self._resources
         return {
             name: resources.get(each, kind.name) for name, each in kind.needs["receive"].items()
         }
@@ -243,7 +259,7 @@ class EntityHost:
         future: asyncio.Future[Reply] = self.connection.loop.create_future()
         if name not in self._activating:
             self._activating[name] = []
-            self.jobs.spawn(self._activate_for_all(name, is_for_turn))
+            self.tasks.spawn(self._activate_for_all(name, is_for_turn))
         self._activating[name].append(future)
         return future
 
@@ -264,7 +280,7 @@ class EntityHost:
                 return Reply("ok", activation=found.number)
             await asyncio.shield(found.closed)
         kind = self.types.get(name.type)
-        if kind is None or (self.is_draining and not is_for_turn) or not self.jobs.leases.is_held:
+        if kind is None or (self.is_draining and not is_for_turn) or not self.leases.is_held:
             return MOVED
         wanted = (keys.only(name.head), keys.only(name.large_state), keys.under(name.reminders))
         snapshot = await self.reads.read(*wanted, keys.under(name.inbox, 1))
@@ -276,7 +292,7 @@ class EntityHost:
             lease = await self.reads.read(keys.only(keys.lease(head.owner)))
             if lease.rows[0]:
                 return MOVED
-        await self.jobs.time_slice.wait()
+        await self.time_slice.wait()
         row_version = heads[0].stamp if heads else ABSENT
         loaded = self._load(kind, head, row_version, large[0].value if large else head.state)
         buffer = WriteBuffer(
@@ -420,7 +436,7 @@ class EntityHost:
         """Release each entity when its turns in flight have finished."""
         self.is_draining = True
         self._announce()
-        self.jobs.renew_soon()
+        self.leases.renew_soon()
         with suppress(TimeoutError):
             async with asyncio.timeout(None if timeout_s is None else max(timeout_s, POLL_S)):
                 while self.active_count or self._activating:

@@ -56,7 +56,7 @@ class EntityPoller:
         for each in types:
             due = keys.until(entity_layouts.timers(each), connection.in_seconds(0), _ROWS)
             ranges.append(due._replace(start=self._from.get(each, due.start)))
-        orphans = host.jobs.leases.orphan_ranges(entity_layouts.EMPTY_HEADS)
+        orphans = host.leases.orphan_ranges(entity_layouts.EMPTY_HEADS)
         snapshot = await connection.read([*ranges, *orphans], retry_config_errors=True)
         outbox, *rest = snapshot.rows
         has_more = len(outbox) == _ROWS
@@ -125,7 +125,7 @@ class EntityPoller:
 
         for row in rows:
             if row.key not in self._starting:
-                self._starting[row.key] = self._host.jobs.spawn(start(row))
+                self._starting[row.key] = self._host.tasks.spawn(start(row))
         if rows:
             await asyncio.wait([self._starting[row.key] for row in rows])
 
@@ -136,7 +136,7 @@ class EntityPoller:
         job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
         job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
         job.put(row.key, None)
-        if await self._host.jobs.create(job, retry_config_errors=True):
+        if await self._host.create_job(job, retry_config_errors=True):
             return
         wanted = [keys.only(keys.head(job.head.id)), keys.only(keys.outcome(job.head.id))]
         snapshot = await connection.read(wanted, retry_config_errors=True)

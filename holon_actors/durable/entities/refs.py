@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from math import inf
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, get_args, get_origin, overload
+from typing import Any, Literal, Protocol, TypeVar, get_args, get_origin, overload
 
-from holon_actors.actors import Request, register_message
+from holon_actors.actors import ActorSystem, Request, register_message
+from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import check_id
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection.current import current_engine
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows.entity_layouts import Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
@@ -24,10 +25,15 @@ from holon_actors.flows.running import current_step
 from holon_actors.serving.entity_failures import mark_as_of_entity
 from holon_actors.typed_values.setting_checks import check_integer
 
-if TYPE_CHECKING:
-    from holon_actors.durable.engine import DurableEngine
-
-__all__ = ["ASK_TIMEOUT_S", "EntityRef", "allow_reply", "bound_ref", "load_with_refs", "refs_in"]
+__all__ = [
+    "ASK_TIMEOUT_S",
+    "EntityEngine",
+    "EntityRef",
+    "allow_reply",
+    "bound_ref",
+    "load_with_refs",
+    "refs_in",
+]
 
 R = TypeVar("R")
 
@@ -40,6 +46,63 @@ ASK_TIMEOUT_S: float = _Default(30.0)
 
 # The timeout and the id of an ask or a send in a job. They are no part of the step's input.
 _step_options: ContextVar[tuple[float | None, str | None]] = ContextVar("holon_entity_step")
+
+
+class Calls(Protocol):
+    """Asks, sends and histories on one event loop. See `Router`."""
+
+    @property
+    def connection(self) -> StoreConnection:
+        """The store connection of that event loop."""
+
+    async def ask(
+        self,
+        name: Name,
+        message: object,
+        timeout_s: float | None,
+        message_id: str | None,
+        sender: Name | None,
+        *,
+        job: str | None = None,
+    ) -> Any:
+        """See `EntityRef.ask`."""
+
+    async def send(
+        self, name: Name, message: object, message_id: str | None, *, job: str | None = None
+    ) -> None:
+        """See `EntityRef.send`."""
+
+    def history(self, name: Name, after: int) -> AsyncIterator[tuple[int, Any]]:
+        """See `EntityRef.history`."""
+
+
+class Routers(Protocol):
+    """The routers of one engine."""
+
+    @property
+    def router(self) -> Calls:
+        """That of the running event loop."""
+
+    @property
+    def host_router(self) -> Calls | None:
+        """That of the event loop on which the engine hosts entities."""
+
+
+class EntityEngine(Protocol):
+    """What references, routers and entity hosts use of their `DurableEngine`."""
+
+    _retention_s: float
+
+    @property
+    def _entities(self) -> Routers: ...
+
+    @property
+    def _jobs(self) -> JobStore: ...
+
+    @property
+    def _own_loop(self) -> asyncio.AbstractEventLoop | None: ...
+
+    def _system_for_asks(self) -> ActorSystem | None: ...
 
 
 @dataclass(frozen=True)
@@ -58,8 +121,8 @@ class EntityRef:
         return Name(self.type, self.key)
 
     @property
-    def _engine(self) -> DurableEngine:
-        engine: DurableEngine | None = vars(self).get("_bound") or current_engine.get()
+    def _engine(self) -> EntityEngine:
+        engine: EntityEngine | None = vars(self).get("_bound") or current_engine.get()
         if engine is None:
             raise ConfigError(
                 f"{self._name} is used outside of a handler, a job and a server with a store: get"
@@ -161,7 +224,7 @@ class EntityRef:
 register_message(EntityRef, name="holon.EntityRef")
 
 
-def bound_ref(entity_type: str, key: str, engine: DurableEngine | None) -> EntityRef:
+def bound_ref(entity_type: str, key: str, engine: EntityEngine | None) -> EntityRef:
     """Return a reference that uses an engine. Raises `ConfigError` for an invalid key."""
     ref = EntityRef(entity_type, checked_text(f"{entity_type}.ref(key)", key))
     vars(ref)["_bound"] = engine
@@ -174,7 +237,7 @@ def checked_text(setting: str, text: str) -> str:
     return str.__str__(text)
 
 
-async def _routed(engine: DurableEngine, verb: Literal["ask", "send"], *arguments: Any) -> Any:
+async def _routed(engine: EntityEngine, verb: Literal["ask", "send"], *arguments: Any) -> Any:
     """Call the router on the event loop of a running engine, which has its activations and its
     links.
     """
@@ -192,20 +255,19 @@ async def _routed(engine: DurableEngine, verb: Literal["ask", "send"], *argument
         raise
 
 
-async def _call_router(engine: DurableEngine, verb: str, arguments: tuple[Any, ...]) -> Any:
+async def _call_router(engine: EntityEngine, verb: str, arguments: tuple[Any, ...]) -> Any:
     return await getattr(engine._entities.router, verb)(*arguments)
 
 
-def _other_loop(engine: DurableEngine) -> asyncio.AbstractEventLoop | None:
+def _other_loop(engine: EntityEngine) -> asyncio.AbstractEventLoop | None:
     """Return the event loop on which an engine runs in this process, unless it is this one."""
-    own = engine._own_jobs
-    if own is None or engine._state not in ("running", "draining") or engine._pid != os.getpid():
+    loop = engine._own_loop
+    if loop is None or not loop.is_running() or loop is asyncio.get_running_loop():
         return None
-    loop = own.connection.loop
-    return loop if loop.is_running() and loop is not asyncio.get_running_loop() else None
+    return loop
 
 
-def load_with_refs(data: bytes, engine: DurableEngine) -> Any:
+def load_with_refs(data: bytes, engine: EntityEngine) -> Any:
     """Return a stored value whose references use an engine."""
     value = values.load_as(data, Any)
     if b"EntityRef" in data:

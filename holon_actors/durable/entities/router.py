@@ -11,7 +11,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from hashlib import blake2b
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from holon_actors.actors import (
     ActorNotFound,
@@ -29,6 +29,7 @@ from holon_actors.durable.codec.stored_errors import load_error
 from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 from holon_actors.durable.entities.activation import Activation, reused
 from holon_actors.durable.entities.effects import current_turn
+from holon_actors.durable.entities.host import EntityHost
 from holon_actors.durable.entities.messages import (
     MOVED,
     Activate,
@@ -38,7 +39,7 @@ from holon_actors.durable.entities.messages import (
     sendable,
 )
 from holon_actors.durable.entities.placement import HostInfo, Hosts
-from holon_actors.durable.entities.refs import load_with_refs
+from holon_actors.durable.entities.refs import EntityEngine, load_with_refs
 from holon_actors.durable.entities.sends import RecentSends
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
@@ -47,10 +48,6 @@ from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Stored, U
 from holon_actors.durable.rows.layouts import Lease
 from holon_actors.storage.store import ABSENT, Range, Write
 from holon_actors.util.backoff import backoff_s
-
-if TYPE_CHECKING:
-    from holon_actors.durable.engine import DurableEngine
-    from holon_actors.durable.entities.host import EntityHost
 
 __all__ = ["Router", "client_system"]
 
@@ -99,7 +96,7 @@ class Router:
     """Asks, sends and histories. `host` has the entities that are hosted on this event loop."""
 
     def __init__(
-        self, engine: DurableEngine, connection: StoreConnection, sends: RecentSends
+        self, engine: EntityEngine, connection: StoreConnection, sends: RecentSends
     ) -> None:
         self.host: EntityHost | None = None
         self.connection = connection

@@ -7,19 +7,17 @@ import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection.current import current_engine
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.refs import allow_reply, bound_ref
+from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.rows.entity_layouts import Name
-
-if TYPE_CHECKING:
-    from holon_actors.durable.entities.host import EntityHost
 
 __all__ = ["Handled", "Outcome", "Turns"]
 
@@ -42,6 +40,20 @@ class Handled:
 Outcome = Handled | Exception
 
 
+class TurnHost(Protocol):
+    """What the user's code gets from the entity host."""
+
+    owner: EntityEngine
+    connection: StoreConnection
+    name_of_flow: Callable[[object], str | None]
+
+    async def resources_of(self, kind: EntityType, hook: str) -> dict[str, Any]:
+        """Open the resources of a hook, and return them by parameter."""
+
+    def open_resources(self, kind: EntityType) -> dict[str, Any]:
+        """Return the resources of `receive`, which are open."""
+
+
 class Turns:
     """An instance of an entity class. After a failed turn there is a new one. `durable` waits
     until the turns so far are committed.
@@ -49,7 +61,7 @@ class Turns:
 
     def __init__(
         self,
-        host: EntityHost,
+        host: TurnHost,
         kind: EntityType,
         name: Name,
         loaded: Loaded,

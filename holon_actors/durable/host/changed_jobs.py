@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from contextvars import Context
 
+from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.owned_jobs import Claim
+from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection.idling import Idle
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.host.checking import check_job
+from holon_actors.durable.host.report import Report
+from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
 from holon_actors.durable.rows.layouts import Head, unpack
+from holon_actors.runtime import Engine
 from holon_actors.storage.store import Range
-
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = [
     "ChangedJobs",
@@ -27,32 +32,49 @@ class ChangedJobs:
     those that match. So neither a rollback nor a rolling deploy needs a manual step.
     """
 
-    def __init__(self, runner: JobRunner) -> None:
-        self._runner = runner
+    def __init__(
+        self,
+        connection: StoreConnection,
+        registry: Registry,
+        leases: Leases,
+        capacity: Capacity,
+        unreadable: Unreadable,
+        report: Report,
+        engine: Engine,
+        context: Context,
+        claim: Claim,
+    ) -> None:
+        self._connection = connection
+        self._registry = registry
+        self._leases = leases
+        self._capacity = capacity
+        self._unreadable = unreadable
+        self._report = report
+        self._engine = engine
+        self._context = context
+        self._claim = claim
         self._since = 0.0
         self._versions: set[tuple[object, ...]] = set()  # of the flows of all engines
         self._mismatches: dict[tuple[object, ...], float] = {}  # with the time of each
 
     def note_mismatch(self, head: Head) -> None:
         """Note that a job does not match the code of this engine."""
-        self._mismatches[self._mark(head)] = self._runner.connection.now()
+        self._mismatches[self._mark(head)] = self._connection.now()
 
     def _mark(self, head: Head) -> tuple[object, ...]:
-        runner = self._runner
-        return head.nonce, head.steps_done, runner.registry.flow_of(head, runner.leases.peers)
+        return head.nonce, head.steps_done, self._registry.flow_of(head, self._leases.peers)
 
     async def retry(self) -> float | Idle:
         """Try the jobs that have paused since the last call. Returns the seconds until the next."""
-        runner = self._runner
-        connection = self._runner.connection
-        versions = {tuple(each) for lease in runner.leases.peers.leases for each in lease.flows}
+        connection = self._connection
+        versions = {tuple(each) for lease in self._leases.peers.leases for each in lease.flows}
         if versions != self._versions:  # older jobs may now be for this engine
             self._versions = versions
             self._since = 0.0
         since = self._since
         now = connection.now()
         is_complete = True
-        prefixes = [keys.changed(name) for name in runner.registry.names(runner.leases.peers)]
+        prefixes = [keys.changed(name) for name in self._registry.names(self._leases.peers)]
         ranges = [Range(each + keys.time(since), keys.after(each)) for each in prefixes]
         firsts = await connection.read(
             [each._replace(limit=1) for each in ranges], retry_config_errors=True
@@ -61,7 +83,7 @@ class ChangedJobs:
             async for rows in connection.scan(wanted, 100, retry_config_errors=True):
                 heads = [keys.head(unpack(row.value)[0]) for row in rows]
                 for row in await connection.get(heads, retry_config_errors=True):
-                    if (job := runner.unreadable.job_of(row)) is not None:
+                    if (job := self._unreadable.job_of(row)) is not None:
                         is_complete &= await self._try(job)
         if is_complete:
             self._since = now - _LATE_S
@@ -72,21 +94,20 @@ class ChangedJobs:
 
     async def _try(self, job: JobRows) -> bool:
         """Continue a job if it matches. Returns False if it has to be tried again."""
-        runner = self._runner
         head = job.head
-        flow = runner.registry.flow_of(head, runner.leases.peers)
+        flow = self._registry.flow_of(head, self._leases.peers)
         is_changed = head.pause_reason == "flow-changed"
         if flow is None or not is_changed or self._mark(head) in self._mismatches:
             return True
-        if not runner.takes_jobs:
+        if not self._capacity.takes_jobs:
             return False
         pause = await check_job(
-            runner.connection, runner.engine, flow, head, runner.context, retry_config_errors=True
+            self._connection, self._engine, flow, head, self._context, retry_config_errors=True
         )
         if pause is not None:
             self.note_mismatch(head)
-        elif (claimed := runner.claim(job)) is None:
+        elif (claimed := self._claim(job)) is None:
             return False
         elif await claimed:
-            runner.report.continued(head)
+            self._report.continued(head)
         return True

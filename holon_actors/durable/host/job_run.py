@@ -9,29 +9,28 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal, Protocol
 
 from holon_transports.errors import CodecError
 
+from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.records import read_records
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import dump_error
 from holon_actors.durable.host.job_calls import count_job
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
+from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.replay.calls import Call, Permit
 from holon_actors.durable.replay.matching import Pause, Start
 from holon_actors.durable.replay.program import Finished, Program, pause_for
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import JobInput, Outcome, Record
+from holon_actors.durable.rows.layouts import Head, JobInput, Outcome, Record
 from holon_actors.flows import Flow
 from holon_actors.jobs import JobStatus
 from holon_actors.runtime.errors import ExecutionCancelled
-
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["JobRun"]
 
@@ -41,14 +40,36 @@ _RESULTS_PER_TURN = 200
 _log = logging.getLogger("holon_actors.durable")
 
 
+class Runner(Protocol):
+    """What a job reports to the part that keeps it in memory."""
+
+    async def create(self, job: NewJob, *, retry_config_errors: bool = False) -> bool:
+        """Store a child job. Returns False if its id is taken."""
+
+    def poll_soon(self) -> None:
+        """Poll at once, as a write has woken another job."""
+
+    def note_waiting(self, run: JobRun, *, is_waiting: bool) -> None:
+        """Note whether the job only waits."""
+
+    def remove(self, run: JobRun) -> None:
+        """Forget the job."""
+
+    def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
+        """Note the job's last write."""
+
+
 class JobRun:
     """One job in the memory of its owner."""
 
-    def __init__(self, runner: JobRunner, rows: JobRows, flow: Flow[Any, Any]) -> None:
-        self.runner = runner
+    def __init__(
+        self, runner: Runner, services: JobServices, rows: JobRows, flow: Flow[Any, Any]
+    ) -> None:
+        self._runner = runner
+        self._services = services
         self.head = rows.head
-        self.journal = Journal(runner.connection, rows, self._written)
-        self.operations = Operations(self)
+        self.journal = Journal(services.connection, rows, self._written)
+        self.operations = Operations(self, services, runner.create)
         self.permits: dict[Permit, None] = {}  # of compositions
         self.new_steps = 0  # whose tasks have not run yet
         self.needing_slots = 0  # steps that hold a slot of the engine, or wait for nothing else
@@ -80,7 +101,7 @@ class JobRun:
 
     async def load(self) -> None:
         """Commit the claim, read the job's rows, and begin."""
-        connection = self.runner.connection
+        connection = self._services.connection
         job_id = self.head.id
         is_claimed = self.journal.durable()
         self.journal.flush()
@@ -101,7 +122,7 @@ class JobRun:
         if self.is_closing:
             return
         self.journal.note_interruptions(records)
-        self._program = Program(self._flow, self.head, given, records, self.runner.context)
+        self._program = Program(self._flow, self.head, given, records, self._services.context)
         self.journal.replay = self._program.replay
         self.wake()
 
@@ -111,16 +132,16 @@ class JobRun:
         """Have `_advance` called soon."""
         if not self._is_scheduled and not self._is_gone:
             self._is_scheduled = True
-            self.runner.connection.loop.call_soon(self._on_wake, context=self.runner.context)
+            self._services.connection.loop.call_soon(self._on_wake, context=self._services.context)
 
     def _on_wake(self) -> None:
-        if self.runner.time_slice.is_over() and not self.is_closing:
-            self.runner.spawn(self._advance_later())
+        if self._services.time_slice.is_over() and not self.is_closing:
+            self._services.tasks.spawn(self._advance_later())
         else:
             self._advance()
 
     async def _advance_later(self) -> None:
-        await self.runner.time_slice.wait()
+        await self._services.time_slice.wait()
         self._advance()
 
     def note_inbox_marker(self, key: bytes) -> None:
@@ -129,6 +150,18 @@ class JobRun:
             self._markers[key] = None
             self._must_read = True
             self.wake()
+
+    def confirm_ownership(self) -> None:
+        """Write the job's row. If another engine has taken the job over, the write is rejected, and
+        the job can be claimed again.
+        """
+        if not self.is_closing and self.journal.is_idle:
+            self.journal.rows.is_changed = True
+            self.wake()
+
+    def is_running(self, step: StepRun) -> bool:
+        """Return whether an attempt of a step has not finished."""
+        return self.operations.steps.get(step.call) is step
 
     def note_first_turn(self) -> None:
         """Note that the task of a step runs."""
@@ -160,8 +193,8 @@ class JobRun:
         for step in self.operations.steps.values():
             step.stop()
         self.operations.stopping.clear()
-        self.runner.connection.loop.call_soon(
-            self._close_without_steps, context=self.runner.context
+        self._services.connection.loop.call_soon(
+            self._close_without_steps, context=self._services.context
         )
 
     def _close_without_steps(self) -> None:
@@ -187,18 +220,18 @@ class JobRun:
             if handle is not None:
                 handle.cancel()
         self._free_permits()
-        self.runner.remove(self)
+        self._runner.remove(self)
 
     def _written(self, has_sent_message: bool) -> None:
         if has_sent_message:
-            self.runner.poll_soon()
+            self._runner.poll_soon()
         if self.journal.is_fenced:
             if self._program is not None and not self._is_closed and not self._is_gone:
                 _log.warning("job %r was taken over by another engine", self.head.id)
             self.drop()
         elif self._is_closed and self.journal.is_idle:
             self.drop()
-            self.runner.job_unloaded(self.head, self._outcome)
+            self._runner.job_unloaded(self.head, self._outcome)
         elif self._is_closed:
             self.journal.flush()
         elif self.journal.rows.needs_write:
@@ -224,7 +257,7 @@ class JobRun:
 
     def _run_code(self, program: Program) -> None:
         operations = self.operations
-        is_over = self.runner.time_slice.is_over
+        is_over = self._services.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
             event = program.advance(is_over)
             self._take_changes(program)
@@ -336,7 +369,7 @@ class JobRun:
         is_busy = bool(operations.creating) or any(not c.has_lost for c in operations.steps)
         is_waiting = not (is_busy or operations.pending or operations.results)
         head.status = "waiting" if is_waiting else "running"
-        now = self.runner.connection.local_time()
+        now = self._services.connection.local_time()
         self._waiting_since = (self._waiting_since or now) if is_waiting else None
         times = (
             None if self._is_stopping_now else waits.due,
@@ -354,7 +387,8 @@ class JobRun:
             self._set_timer(due)
         is_blocked = bool(operations.steps) and not self.needing_slots and not self.new_steps
         load = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
-        self.runner.account(self, load, is_blocked=is_blocked, is_waiting=is_waiting)
+        self._services.capacity.note_use(head, load, is_blocked=is_blocked)
+        self._runner.note_waiting(self, is_waiting=is_waiting)
 
     @property
     def _is_stopping_now(self) -> bool:
@@ -362,13 +396,13 @@ class JobRun:
 
     def _has_waited_enough(self, due: float | None, now: float) -> bool:
         assert self._waiting_since is not None
-        is_far = due is not None and due > self.runner.connection.now() + LINGER_S
+        is_far = due is not None and due > self._services.connection.now() + LINGER_S
         is_long = now - self._waiting_since >= LINGER_S
         return is_long or (is_far and self.operations.waits.has_only_timers)
 
     def _set_timer(self, due: float | None) -> None:
         """Read the store when a timer is due, so that its clock decides, or end a long wait."""
-        connection = self.runner.connection
+        connection = self._services.connection
         if self._waiting_since is not None and (due is None or due > connection.now() + LINGER_S):
             due = -self._waiting_since  # stands for the end of this wait in memory
         if self._timer is not None and due == self._timer_due:
@@ -380,7 +414,7 @@ class JobRun:
         if due is not None and self._reading is None:
             delay_s = LINGER_S if due <= 0 else min(max(due - connection.now(), 0) + 1e-3, 3600.0)
             self._timer = connection.loop.call_later(
-                delay_s, self._on_timer, context=self.runner.context
+                delay_s, self._on_timer, context=self._services.context
             )
 
     def _on_timer(self) -> None:
@@ -390,7 +424,7 @@ class JobRun:
 
     def _read_soon(self) -> None:
         if self._reading is None:
-            self._reading = self.runner.spawn(self._read())
+            self._reading = self._services.tasks.spawn(self._read())
 
     async def _read(self) -> None:
         waits = self.operations.waits
@@ -400,7 +434,9 @@ class JobRun:
         self._must_read = False
         markers = list(self._markers)
         names, ranges = waits.plan_read()
-        waits.take_read(names, await self.runner.connection.read(ranges, retry_config_errors=True))
+        waits.take_read(
+            names, await self._services.connection.read(ranges, retry_config_errors=True)
+        )
         self._reading = None
         self._is_unread = False
         if self.is_closing:
@@ -421,7 +457,8 @@ class JobRun:
         for call, step in operations.steps.items():
             is_unwanted = isinstance(self._end, Finished) and not call.subject.at_most_once
             (step.stop if is_unwanted and step.can_be_cancelled else step.hold_back)()
-        self.runner.account(self, self.needing_slots, is_blocked=False, is_waiting=False)
+        self._services.capacity.note_use(self.head, self.needing_slots)
+        self._runner.note_waiting(self, is_waiting=False)
         if not operations.creating and all(call.has_lost for call in operations.steps):
             self._close_rows()
 
@@ -442,15 +479,15 @@ class JobRun:
         self._is_closed = True
         rows = self.journal.rows
         end = self._end
-        now = self.runner.connection.now()
+        now = self._services.connection.now()
         records = self.journal.replay.records.values()
-        retention_s = self.runner.retention_s
+        retention_s = self._services.retention_s
         if end == "released":
             self._release_rows(now)
         elif self.head.stopping:
             self._outcome = rows.finish_stopped(records, now, retention_s)
             self._name_step(end.cause if isinstance(end, Finished) else None)
-            self.runner.report.stopped(self.head, end)
+            self._services.report.stopped(self.head, end)
         elif isinstance(end, Finished):
             self._finish(end, now)
         else:
@@ -463,8 +500,12 @@ class JobRun:
         waits = self.operations.waits
         is_behind = self._is_unread or self._must_read or self._reading is not None
         has_work = bool(operations.pending or operations.results or waits.needs_read)
-        if self.runner.is_draining:  # the next owner learns the flows of such children by a replay
-            has_work |= any(not self.runner.leases.peers.has(call.name) for call in waits.children)
+        if (
+            self._services.capacity.is_draining
+        ):  # the next owner learns the flows of such children by a replay
+            has_work |= any(
+                not self._services.leases.peers.has(call.name) for call in waits.children
+            )
         if self.head.status != "waiting" or is_behind or has_work or waits.peek() is not None:
             self.journal.rows.enqueue(now)
         else:
@@ -482,11 +523,11 @@ class JobRun:
             return
         rows.cancel_unfinished(self.journal.replay.records.values(), now)
         status: JobStatus = "done" if error is None else "failed"
-        self._outcome = rows.finish(status, data, now, self.runner.retention_s)
+        self._outcome = rows.finish(status, data, now, self._services.retention_s)
         self._name_step(end.cause)
         value = ... if self._program is None else self._program.input
         records = self.journal.replay.records.values()
-        count_job(self.runner.engine, self.head, records, error, now, value)
+        count_job(self._services.steps.engine, self.head, records, error, now, value)
 
     def _pause_rows(self, pause: Pause, now: float) -> None:
         self.journal.note_interruptions(list(self.journal.replay.records.values()))

@@ -5,8 +5,9 @@ results.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Awaitable, Callable
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from holon_transports.errors import CodecError
 
@@ -14,7 +15,8 @@ from holon_actors.durable.client.new_jobs import ID_MAX, NewJob, child_job
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.stored_errors import load_error
 from holon_actors.durable.host.journal import RECORDS_MAX
-from holon_actors.durable.host.step_run import StepRun
+from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.host.step_run import RunningJob, StepRun
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.matching import Pause
@@ -27,18 +29,17 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.jobs import JobCancelled
 from holon_actors.serving.errors import OutcomeUnknown
 
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_run import JobRun
-
 __all__ = ["Operations"]
 
 POISON_CRASHES = 5
 
 
 class Operations:
-    """What the code of a job waits for."""
+    """What the code of a job waits for. `create` stores a child job."""
 
-    def __init__(self, run: JobRun) -> None:
+    def __init__(
+        self, run: RunningJob, services: JobServices, create: Callable[..., Awaitable[bool]]
+    ) -> None:
         self.waits = Waits(run.head)
         self.pending: dict[Call, None] = {}  # steps and children that have not been launched
         self.steps: dict[Call, StepRun] = {}
@@ -49,6 +50,8 @@ class Operations:
         self.results: deque[Call] = deque()  # recorded, and not yet received by the code
         self._run = run
         self._journal = run.journal
+        self._services = services
+        self._create_job = create
 
     # --- starting ---
 
@@ -78,14 +81,14 @@ class Operations:
     def _accept_work(self, call: Call) -> None:
         record = call.record
         if record is not None and record.child is not None and record.status != "cancelled":
-            self._run.runner.registry.add_fallback(call.subject)
+            self._services.registry.add_fallback(call.subject)
             self.waits.add(call, child_nonce(self._run.head, record.child))
             if record.status == "waiting":
                 return
         self.pending[call] = None
 
     def _due(self, call: Call) -> float | None:
-        connection = self._run.runner.connection
+        connection = self._services.connection
         subject = call.subject
         match call.kind:
             case "sleep":
@@ -148,7 +151,7 @@ class Operations:
                 )
                 self._run.pause(Pause("poison", call.name, detail, record))
             elif not self._run.is_closing:
-                self.steps[call] = StepRun(self._run, call)
+                self.steps[call] = StepRun(self._run, self._services, call)
         return True
 
     def _launch_child(self, call: Call) -> None:
@@ -164,7 +167,12 @@ class Operations:
         try:
             assert call.context is not None
             rows = call.context.copy().run(
-                child_job, run.head, job_id, call.subject, call.value, run.runner.connection.now()
+                child_job,
+                run.head,
+                job_id,
+                call.subject,
+                call.value,
+                self._services.connection.now(),
             )
         except CodecError as error:
             run.pause(pause_for(error, f"the input of child {call.name!r}", call.name))
@@ -174,15 +182,15 @@ class Operations:
         if is_new:
             self.waits.add(call, rows.head.nonce)
         self.creating[call] = None
-        run.runner.spawn(self._create(run, call, rows))
+        self._services.tasks.spawn(self._create(run, call, rows))
 
-    async def _create(self, run: JobRun, call: Call, child: NewJob) -> None:
+    async def _create(self, run: RunningJob, call: Call, child: NewJob) -> None:
         record = call.record
         assert record is not None
         try:
             if await self._journal.durable():
-                run.runner.registry.add_fallback(call.subject)
-                await run.runner.create(child, retry_config_errors=True)
+                self._services.registry.add_fallback(call.subject)
+                await self._create_job(child, retry_config_errors=True)
                 if record.status == "running":
                     record.status = "waiting"
                     self._journal.save(record)
@@ -282,7 +290,7 @@ class Operations:
             return False
         key = keys.invalid_events(head.id, head.nonce) + result.key[-16:]
         self._journal.rows.put(key, event.packed())
-        self._run.runner.report.invalid_event(head, event)
+        self._services.report.invalid_event(head, event)
         return True
 
     def _timer_result(self, call: Call) -> bytes:

@@ -8,16 +8,19 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.claiming.limits import Release
 from holon_actors.durable.codec import values
 from holon_actors.durable.host.interruptions import is_interruption
+from holon_actors.durable.host.journal import Journal
+from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay.calls import Call, Limit, Permit, Step
+from holon_actors.durable.replay.matching import Pause
 from holon_actors.durable.replay.program import pause_for
-from holon_actors.durable.rows.layouts import Record
+from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.flows import active_probe
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.running import StepInfo, current_step
@@ -31,10 +34,7 @@ from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.submission import submit_valid
 from holon_actors.serving.errors import OutcomeUnknown
 
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_run import JobRun
-
-__all__ = ["StepRun"]
+__all__ = ["RunningJob", "StepRun"]
 
 T = TypeVar("T")
 
@@ -54,6 +54,38 @@ class _Interrupted(BaseException):
     """The step has not started, or was stopped. It has no outcome."""
 
 
+class RunningJob(Protocol):
+    """A job in memory, as its steps and children use it."""
+
+    head: Head
+    journal: Journal
+    permits: dict[Permit, None]  # of compositions
+    new_steps: int  # whose tasks have not run yet
+    needing_slots: int  # steps that hold a slot of the engine, or wait for nothing else
+
+    @property
+    def is_closing(self) -> bool:
+        """True once the job's code will not run again in this engine."""
+
+    def wake(self) -> None:
+        """Have the job decide what comes next."""
+
+    def pause(self, pause: Pause) -> None:
+        """Pause the job when its steps in flight have finished."""
+
+    def release(self) -> None:
+        """Release the job when its steps in flight have finished."""
+
+    def is_running(self, step: StepRun) -> bool:
+        """Return whether an attempt of a step has not finished."""
+
+    def note_first_turn(self) -> None:
+        """Note that the task of a step runs."""
+
+    def step_finished(self, step: StepRun) -> None:
+        """Note that an attempt of a step has finished, with or without a result."""
+
+
 class StepRun:
     """Runs the step of a call, and tells its job when it has ended.
 
@@ -61,10 +93,11 @@ class StepRun:
     function waits.
     """
 
-    def __init__(self, run: JobRun, call: Call) -> None:
+    def __init__(self, run: RunningJob, services: JobServices, call: Call) -> None:
         self.call = call
         self.has_started = False  # its start is recorded
         self._run = run
+        self._services = services
         self._step: Step = call.subject
         self._needs_slot = False  # it has passed its own limits
         self._release: Release | None = None  # of its slot
@@ -80,15 +113,15 @@ class StepRun:
         context.run(active_probe.set, None)
         context.run(current_step.set, StepInfo(run.head.id, call.key.text))
         if self._step.flow.meta.requires:
-            run.runner.report.check_labels(self._step, run.head, run.runner.registry.labels)
-        self._threads = threads = run.runner.thread_limit_of(self._step)
+            self._services.report.check_labels(self._step, run.head, self._services.registry.labels)
+        self._threads = threads = self._services.steps.thread_limit_of(self._step)
         if not (self._step.pacing or call.place.permits or self._limits()):
-            self._release = run.runner.slots.take_free()
+            self._release = self._services.steps.slots.take_free()
         if self._release is not None and threads is not None and not threads.enter_if_free(self):
             self._free_slot()
         if self._release is None:
             run.new_steps += 1
-            self._task = run.runner.spawn(self._perform(self._pass_limits), context)
+            self._task = self._services.tasks.spawn(self._perform(self._pass_limits), context)
         else:
             self._note_needs_slot()
             self._record_start().add_done_callback(self._on_commit, context=context)
@@ -137,8 +170,8 @@ class StepRun:
 
     async def _take_slot_again(self) -> None:
         run = self._run
-        release = await run.runner.slots.acquire(run.head.priority)
-        if self._waits or self._release or run.operations.steps.get(self.call) is not self:
+        release = await self._services.steps.slots.acquire(run.head.priority)
+        if self._waits or self._release or not run.is_running(self):
             release()
         else:
             self._release = release
@@ -152,7 +185,9 @@ class StepRun:
             execution = self._submit(is_durable)
             if not execution.done():
                 outcome = partial(self._outcome_of, execution)
-                self._task = self._run.runner.spawn(self._perform(outcome), self._context.copy())
+                self._task = self._services.tasks.spawn(
+                    self._perform(outcome), self._context.copy()
+                )
                 return
             self._succeed(self._result_of(execution))
         except BaseException as error:  # noqa: BLE001
@@ -185,7 +220,6 @@ class StepRun:
 
     async def _within_limits(self, _value: Any) -> Any:
         run = self._run
-        runner = self._run.runner
         shared = self.call.place.permits
         priority = run.head.priority
         held = {permit.limit.key for permit in shared}
@@ -195,10 +229,12 @@ class StepRun:
                 if permit in shared:
                     run.permits[permit] = None
                 has_crashed = permit.limit is _CRASHED_STEPS
-                await runner.limits.hold(permit, -self._crashes if has_crashed else priority)
+                await self._services.steps.limits.hold(
+                    permit, -self._crashes if has_crashed else priority
+                )
             self._note_needs_slot()
             run.wake()
-            self._release = await runner.slots.acquire(priority)
+            self._release = await self._services.steps.slots.acquire(priority)
             if self._threads is not None:  # with its slot, or the engine would claim further jobs
                 await self._threads.enter(self, priority)
             is_durable = self._record_start()
@@ -228,7 +264,7 @@ class StepRun:
     def _limits(self) -> list[Limit]:
         step = self._step
         limits = list(step.limits)
-        if not limits and self._run.runner.is_in_process(step):
+        if not limits and self._services.steps.is_in_process(step):
             limits.append(_PROCESSES)
         if self._crashes >= _CRASHES_TO_ISOLATE:
             limits.append(_CRASHED_STEPS)
@@ -266,7 +302,7 @@ class StepRun:
             raise _Interrupted
         run.head.retries += record.attempts > 1
         self._execution = submit_valid(
-            run.runner.engine, step.flow, self.call.value, step.isolation
+            self._services.steps.engine, step.flow, self.call.value, step.isolation
         )
         return self._execution
 
@@ -293,7 +329,7 @@ class StepRun:
         self._free_slot()
         if self._threads is not None:
             self._threads.release(self)
-        self._run.runner.leases.finished_steps.add(self._step.name)
+        self._services.leases.finished_steps.add(self._step.name)
         self._run.step_finished(self)
 
     def _succeed(self, result: Any) -> None:
@@ -313,7 +349,7 @@ class StepRun:
         has_ended = self._execution is not None and self._execution.done()
         if isinstance(error, KeyboardInterrupt) or not (has_ended or isinstance(error, Exception)):
             raise error
-        if has_ended and is_interruption(error, is_draining=self._run.runner.is_draining):
+        if has_ended and is_interruption(error, is_draining=self._services.capacity.is_draining):
             self._note_interruption(error)
         else:
             self._fail(error)
@@ -325,14 +361,14 @@ class StepRun:
         assert record is not None
         if record.status == "running":
             record.status = "interrupted"
-            record.crashes += not run.runner.is_draining
+            record.crashes += not self._services.capacity.is_draining
             run.journal.save(record)
-            run.runner.report.interrupted(run.head, self._step, error)
+            self._services.report.interrupted(run.head, self._step, error)
 
     def _fail(self, error: BaseException) -> None:
         journal = self._run.journal
         step = self._step
-        if isinstance(error, EngineClosed) and self._run.runner.engine.state != "running":
+        if isinstance(error, EngineClosed) and self._services.steps.engine.state != "running":
             self._run.release()
             return
         if not self.has_started:  # such as a failure of the store of a `rate_limit`

@@ -13,13 +13,12 @@ import logging
 import sys
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
+from holon_actors.durable.connection.background_tasks import BackgroundTasks
+from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import Execution
-
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import JobRunner
-    from holon_actors.durable.host.step_run import StepRun
 
 __all__ = ["ThreadLimit", "takes_long_to_get_gil"]
 
@@ -42,6 +41,14 @@ def takes_long_to_get_gil(clock: Callable[[], float]) -> bool:
     return False
 
 
+class ThreadStep(Protocol):
+    """An attempt of a sync step."""
+
+    @property
+    def execution(self) -> Execution[Any] | None:
+        """The call of the step's function, once its start is durable."""
+
+
 class _Sample(NamedTuple):
     """What the admitted steps have done for a moment, as shares from 0 to 1."""
 
@@ -53,46 +60,49 @@ class _Sample(NamedTuple):
 class ThreadLimit:
     """The threads of the steps with one name."""
 
-    def __init__(self, runner: JobRunner, name: str) -> None:
-        self._runner = runner
+    def __init__(
+        self, connection: StoreConnection, tasks: BackgroundTasks, engine: Engine, name: str
+    ) -> None:
+        self._connection = connection
+        self._tasks = tasks
+        self._engine = engine
         self._name = name
         self._limit = THREADS_MIN
-        self._admitted: dict[StepRun, None] = {}
-        self._waiting: dict[StepRun, tuple[int, asyncio.Future[None]]] = {}  # with their priority
+        self._admitted: dict[ThreadStep, None] = {}
+        self._waiting: dict[
+            ThreadStep, tuple[int, asyncio.Future[None]]
+        ] = {}  # with their priority
         self._emptied_at = 0.0
         self._is_sampling = False
         self._has_warned = False
 
-    def enter_if_free(self, step: StepRun) -> bool:
+    def enter_if_free(self, step: ThreadStep) -> bool:
         """Admit a step unless it has to wait. Returns whether it is admitted."""
-        if (
-            not self._admitted
-            and self._runner.connection.local_time() - self._emptied_at > _FORGET_S
-        ):
+        if not self._admitted and self._connection.local_time() - self._emptied_at > _FORGET_S:
             self._limit = THREADS_MIN
         if len(self._admitted) >= self._limit:
             return False
         self._admitted[step] = None
         return True
 
-    async def enter(self, step: StepRun, priority: int) -> None:
+    async def enter(self, step: ThreadStep, priority: int) -> None:
         """Return when a step is admitted. Call `release` also after a cancellation."""
         if self.enter_if_free(step):
             return
-        admitted: asyncio.Future[None] = self._runner.connection.loop.create_future()
+        admitted: asyncio.Future[None] = self._connection.loop.create_future()
         self._waiting[step] = priority, admitted
         if not self._is_sampling:
             self._is_sampling = True
-            self._runner.spawn(self._adjust())
+            self._tasks.spawn(self._adjust())
         await admitted
 
-    def release(self, step: StepRun) -> None:
+    def release(self, step: ThreadStep) -> None:
         """Forget a step, if it is admitted or waits."""
         self._waiting.pop(step, None)
         self._admitted.pop(step, None)
         self._admit()
         if not self._admitted:
-            self._emptied_at = self._runner.connection.local_time()
+            self._emptied_at = self._connection.local_time()
 
     def _admit(self) -> None:
         waiting = self._waiting
@@ -104,7 +114,7 @@ class ThreadLimit:
 
     async def _adjust(self) -> None:
         """Raise the limit again and again while steps wait, unless their threads compete."""
-        clock = self._runner.connection.local_time
+        clock = self._connection.local_time
         competing = 0
         doubts = 0
         try:
@@ -148,7 +158,7 @@ class ThreadLimit:
         )
 
     def _cpu_times(self) -> dict[Execution[Any], float]:
-        threads = self._runner.engine._engine_state.threads.copy()
+        threads = self._engine._engine_state.threads.copy()
         return {work: each.cpu_time_s() for each in threads if (work := each.execution) is not None}
 
     def _warn(self) -> None:

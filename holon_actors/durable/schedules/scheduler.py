@@ -9,15 +9,18 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextvars import Context
 from dataclasses import astuple, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
+from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.client.new_jobs import NewJob, new_job
 from holon_actors.durable.connection.idling import Idle
 from holon_actors.durable.connection.periodic_tasks import PeriodicTask
-from holon_actors.durable.connection.store_connection import POLL_S
+from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.host.report import Report
 from holon_actors.durable.replay.registry import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head
@@ -36,9 +39,6 @@ from holon_actors.flows import FlowInputError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import require
-
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_runner import JobRunner
 
 __all__ = ["Scheduler", "declare"]
 
@@ -76,16 +76,27 @@ def _job_at(schedule: Schedule, flow: str, time: int, nonce: bytes) -> NewJob:
 class Scheduler:
     """The schedules of one engine. Each has a duty, so that one that fails delays no other."""
 
-    def __init__(self, runner: JobRunner, flows: dict[Schedule, str]) -> None:
-        self._each = [_Declared(runner, schedule, flow) for schedule, flow in flows.items()]
+    def __init__(
+        self,
+        flows: dict[Schedule, str],
+        *,
+        connection: StoreConnection,
+        context: Context,
+        leases: Leases,
+        capacity: Capacity,
+        report: Report,
+        on_created: Callable[[], None],
+    ) -> None:
+        self._each: list[_Declared] = []
+        for number, (schedule, flow) in enumerate(flows.items()):
+            each = _Declared(schedule, flow, connection, context, capacity, report, on_created)
+            check = partial(each.check, retry_config_errors=True)
+            each.periodic_task = PeriodicTask(f"schedule-{number}", check)
+            leases.capabilities.setdefault(SCHEDULING, {})[each.name] = astuple(each.times)
+            report.missed[each.name] = 0
+            self._each.append(each)
         self._by_name = {each.name: each for each in self._each}
-        for number, each in enumerate(self._each):
-            each.periodic_task = PeriodicTask(
-                f"schedule-{number}", partial(each.check, retry_config_errors=True)
-            )
-            runner.periodic_tasks.append(each.periodic_task)
-            runner.capabilities.setdefault(SCHEDULING, {})[each.name] = astuple(each.times)
-            runner.report.missed[each.name] = 0
+        self.periodic_tasks = [each.periodic_task for each in self._each]
 
     async def start(self) -> None:
         """Store the schedules that are new or have changed."""
@@ -106,12 +117,24 @@ class _Declared:
 
     periodic_task: PeriodicTask
 
-    def __init__(self, runner: JobRunner, schedule: Schedule, flow: str) -> None:
+    def __init__(
+        self,
+        schedule: Schedule,
+        flow: str,
+        connection: StoreConnection,
+        context: Context,
+        capacity: Capacity,
+        report: Report,
+        on_created: Callable[[], None],
+    ) -> None:
         self.name = schedule.name
         self.times = schedule._times
         self.is_waiting = False  # for the previous job
-        self._runner = runner
-        self._connection = runner.connection
+        self._context = context
+        self._capacity = capacity
+        self._report = report
+        self._on_created = on_created
+        self._connection = connection
         self._schedule = schedule
         self._flow = flow
         self._since: int | None = None
@@ -126,7 +149,7 @@ class _Declared:
         self._since = now if self._since is None else self._since
         leases = Peers.of(snapshot.rows[1], snapshot.now).leases
         declared = [times for each in leases if (times := declared_by(each, self.name))]
-        if self._runner.is_draining or (declared and declared[-1] != self.times):
+        if self._capacity.is_draining or (declared and declared[-1] != self.times):
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
         row = None if found is None else ScheduleRow.of(found.value)
         if found is None or row is None or (row.times, row.flow) != (self.times, self._flow):
@@ -176,7 +199,7 @@ class _Declared:
                 if max_jobs
                 else f"job {previous!r} is unfinished"
             )
-            self._runner.report.missed_times(self.name, planned.missed, reason)
+            self._report.missed_times(self.name, planned.missed, reason)
         if max_jobs:
             return 0.0
         waiting = self.times.next_after(max(planned.until, self._logged))
@@ -209,7 +232,7 @@ class _Declared:
         write = Write(schedule_key(self.name), expected, row_version, row.packed(), puts)
         is_applied = await connection.write(write, retry_config_errors=True)
         if puts:
-            self._runner.poll_soon()
+            self._on_created()
         return is_applied
 
     async def _job_rows(
@@ -228,7 +251,7 @@ class _Declared:
                 return puts, tuple(times[:at])
             if taken[at] is None:
                 # Without the trace of whatever has woken this duty.
-                job = self._runner.context.copy().run(
+                job = self._context.copy().run(
                     _job_at, self._schedule, self._flow, time, connection.rng.randbytes(16)
                 )
                 job.schedule(

@@ -11,13 +11,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context, copy_context
-from dataclasses import replace
 
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Lease
+from holon_actors.durable.connection.idling import Idle, is_renewal, renewed_lease, wake_times
 from holon_actors.storage.memory_store import Table
-from holon_actors.storage.store import Row, Write
+from holon_actors.storage.store import Range, Row, Write
 from holon_actors.testing._loop.life import NODE, UP, Life
 
 __all__ = ["Idlers"]
@@ -76,15 +73,11 @@ class Idlers:
         return parked
 
     def _times(self, idle: Idle) -> Iterator[float]:
-        for prefix in idle.timers:
-            yield from (keys.time_of(row.key[len(prefix) :]) for row in self._under(prefix, 1))
-        if idle.watches_leases:
-            renewed = {each.idle.renewal.key for each in self._parked if each.idle.renewal}
-            others = (row for row in self._under(keys.LEASES) if row.key not in renewed)
-            yield from (Lease.of(row.value).until for row in others)
+        renewed = {each.idle.renewal.key for each in self._parked if each.idle.renewal}
+        return wake_times(idle, self._read, renewed)
 
-    def _under(self, prefix: bytes, limit: int | None = None) -> Sequence[Row]:
-        return self._table.read(0.0, [keys.under(prefix, limit)], ()).rows[0]
+    def _read(self, wanted: Range) -> Sequence[Row]:
+        return self._table.read(0.0, [wanted], ()).rows[0]
 
     def _is_well(self, life: Life | None) -> bool:
         is_steady = life is None or (life.state is UP and abs(life.clock.drift) <= _DRIFT_MAX)
@@ -113,15 +106,9 @@ class Idlers:
             self._wake(parked)
 
     def _watched_commit(self, writes: Sequence[Write]) -> list[bool]:
-        if not all(map(self._is_renewal, writes)):
+        if not all(is_renewal(write, self._table.rows.get(write.key)) for write in writes):
             self.wake_all()
         return self._commit(writes)
-
-    def _is_renewal(self, write: Write) -> bool:
-        row = self._table.rows.get(write.key)
-        if not write.key.startswith(keys.LEASES) or row is None or write.value is None:
-            return False
-        return replace(Lease.of(row.value), until=0) == replace(Lease.of(write.value), until=0)
 
     # --- when time moves ---
 
@@ -137,7 +124,5 @@ class Idlers:
             renewal = parked.idle.renewal
             if renewal is not None and now - parked.since >= parked.idle.delay_s:
                 row, parked.since = self._table.rows[renewal.key], now
-                lease = Lease.of(row.value)
-                lease.until = now + lease.lease_s
-                self._table.rows[row.key] = row._replace(value=lease.packed())
+                self._table.rows[row.key] = renewed_lease(row, now)
                 parked.context.run(renewal.renewed, now)

@@ -1,0 +1,60 @@
+"""Counts the slots that the jobs of an engine use, and so how many more jobs it can take."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+
+from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.rows.layouts import Head
+
+__all__ = ["Capacity"]
+
+
+class Capacity:
+    """The free slots of an engine. `on_free` is called when a queued job would find one."""
+
+    def __init__(self, max_concurrency: int, leases: Leases, on_free: Callable[[], None]) -> None:
+        self.has_backlog = False  # the queue has jobs for this engine
+        self.is_draining = False
+        self._max_concurrency = max_concurrency
+        self._leases = leases
+        self._on_free = on_free
+        self._used = 0
+        self._used_by_job: dict[str, int] = {}
+        self._blocked: set[str] = set()  # jobs whose steps wait for limits of their own
+        self._blocked_by_flow: Counter[str] = Counter()
+
+    @property
+    def free_slots(self) -> int:
+        """The number of further jobs that would find a free slot. It may be negative."""
+        return self._max_concurrency - self._used if self.takes_jobs else 0
+
+    @property
+    def takes_jobs(self) -> bool:
+        """False during a shutdown, and until a lease that has expired is written again."""
+        return not self.is_draining and self._leases.is_held
+
+    def is_blocked(self, flow: str) -> bool:
+        """Return whether enough jobs of a flow wait for limits already."""
+        return self._blocked_by_flow[flow] >= self._max_concurrency
+
+    def may_start_now(self, flow: str) -> bool:
+        """Return whether a new job may start without the queue, as it would overtake no other."""
+        return self.free_slots > 0 and not self.has_backlog and not self.is_blocked(flow)
+
+    def note_use(self, job: Head, slots: int, *, is_blocked: bool = False) -> None:
+        """Note how many slots a job uses, and whether its steps wait for limits of their own."""
+        freed = self._used_by_job.pop(job.id, 0) - slots
+        self._used -= freed
+        if slots:
+            self._used_by_job[job.id] = slots
+        was_blocked = job.id in self._blocked
+        if is_blocked and not was_blocked:
+            self._blocked.add(job.id)
+            self._blocked_by_flow[job.flow] += 1
+        elif was_blocked and not is_blocked:
+            self._blocked.remove(job.id)
+            self._blocked_by_flow[job.flow] -= 1
+        if self.has_backlog and self.free_slots > 0 and (freed > 0 or was_blocked > is_blocked):
+            self._on_free()

@@ -1,0 +1,51 @@
+"""The asyncio tasks of an engine, which stop with it at the latest."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Coroutine
+from contextvars import Context
+from typing import Any
+
+__all__ = ["BackgroundTasks"]
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+class BackgroundTasks:
+    """Starts tasks in an engine's `context`, and logs their errors."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, engine_id: str) -> None:
+        self.context = context
+        self._loop = loop
+        self._engine_id = engine_id
+        self._tasks: dict[asyncio.Task[None], None] = {}
+
+    def spawn(
+        self, work: Coroutine[Any, Any, None], context: Context | None = None
+    ) -> asyncio.Task[None]:
+        """Start a task, by default in a copy of the engine's context."""
+        context = context or self.context.copy()
+        if self._loop.get_task_factory() is None:
+            task = self._loop.create_task(work, context=context)
+        else:  # an eager task could finish before its caller has stored it
+            task = asyncio.Task(work, loop=self._loop, context=context)
+        self._tasks[task] = None
+        task.add_done_callback(self._task_finished, context=self.context)
+        return task
+
+    def _task_finished(self, task: asyncio.Task[None]) -> None:
+        del self._tasks[task]
+        if not task.cancelled() and (error := task.exception()) is not None:
+            _log.error("engine %s: internal error", self._engine_id, exc_info=error)
+
+    def cancel(self) -> None:
+        """Cancel all tasks."""
+        for task in self._tasks:
+            task.cancel()
+
+    async def wait(self, timeout_s: float) -> None:
+        """Return when all tasks have finished, or after `timeout_s`."""
+        if self._tasks:
+            await asyncio.wait(list(self._tasks), timeout=timeout_s)
