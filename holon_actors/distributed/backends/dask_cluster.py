@@ -179,7 +179,9 @@ def _submit(client: Any, key: str, task: Task, worker: str | None) -> Any:
         raise NotStarted("its input was lost with a worker")
     values = [each if isinstance(each, Packed) else None for each in task.values]
     return client.submit(
-        *(run, pickle.dumps((client.id, key, task.batch, values)), *shared),
+        run,
+        pickle.dumps((client.id, key, task.batch, values)),
+        *shared,
         key=key,
         workers=None if worker is None else [worker],
         resources=dict.fromkeys(task.labels, 1) or None,

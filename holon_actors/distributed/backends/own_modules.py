@@ -175,7 +175,10 @@ def _read_module(name: str, path: Path, spec: object, stamp: object) -> _Read:
     text = None if path.is_dir() else path.read_bytes()
     place = PLACES.get(name)
     source = Source(
-        *(name, str(root), str(path.relative_to(root)), text),
+        name=name,
+        root=str(root),
+        file=str(path.relative_to(root)),
+        text=text,
         is_placed=place is not None,
         is_flow_file=place is not None and place.is_flow_file,
         is_root_on_path=any(Path(entry).resolve() == root.resolve() for entry in sys.path),

@@ -15,12 +15,29 @@ __all__ = ["Reduce", "applied", "known_by_name", "name_of"]
 Reduce = Callable[..., Any]
 
 _OF_A_LIST: tuple[Reduce, ...] = (
-    *(all, any, len, list, max, min, set, sorted, sum, tuple),
-    *(math.fsum, math.prod),
+    all,
+    any,
+    len,
+    list,
+    max,
+    min,
+    set,
+    sorted,
+    sum,
+    tuple,
+    math.fsum,
+    math.prod,
 )
 _OF_TWO: tuple[Reduce, ...] = (
-    *(operator.add, operator.and_, operator.concat, operator.matmul, operator.mul),
-    *(operator.or_, operator.xor, math.gcd, math.lcm),
+    operator.add,
+    operator.and_,
+    operator.concat,
+    operator.matmul,
+    operator.mul,
+    operator.or_,
+    operator.xor,
+    math.gcd,
+    math.lcm,
 )
 _UNKNOWN = "?"  # begins the name of a function that only the client has that submitted the job
 

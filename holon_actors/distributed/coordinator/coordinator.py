@@ -213,7 +213,11 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self.system.add_metrics(self._read_metrics)
         members = () if self._consensus is None else tuple(self._consensus.members)
         self._actor = self.system.spawn(
-            *(CoordinatorActor, self._make_runner, self._fail, self._workers, members),
+            CoordinatorActor,
+            self._make_runner,
+            self._fail,
+            self._workers,
+            members,
             name=ACTOR_NAME if self._cluster is None else None,  # other nodes use no backend
         )
         if self._cluster is not None:

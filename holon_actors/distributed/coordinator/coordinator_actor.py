@@ -48,8 +48,15 @@ TICK_S = 0.2
 
 _OF_WORKERS = frozenset(
     {
-        *(BatchDone, BatchRefused, BatchCrashed, BatchLogged, TasksReturned),
-        *(KeptSent, SlotsChanged, WorkerLeaving, WorkerReady),
+        BatchDone,
+        BatchRefused,
+        BatchCrashed,
+        BatchLogged,
+        TasksReturned,
+        KeptSent,
+        SlotsChanged,
+        WorkerLeaving,
+        WorkerReady,
     }
 )
 _OF_CLIENTS = frozenset({OpenJob, AddInput, FollowJob, HoldJob, CancelJob})

@@ -62,9 +62,19 @@ class JobReports:
     def note_end(self, job: RunningJob, end: JobEnded) -> None:
         """Remember a job that the store does not keep, for a while."""
         opened = job.opened
-        facts = opened.flow, opened.priority, job.told, job.input.total, job.opened_at
+        ended = _Ended(
+            end=end,
+            flow=opened.flow,
+            priority=opened.priority,
+            done=job.told,
+            total=job.input.total,
+            opened_at=job.opened_at,
+            ended_at=self._clock(),
+            times=job.times,
+            log=job.log,
+        )
         kept = self._failed if end.status == "failed" else self._others
-        kept.append(_Ended(end, *facts, self._clock(), job.times, job.log))
+        kept.append(ended)
 
     def search(self, text: str, status: str, offset: int, most: int) -> Iterator[JobPage | None]:
         """Find the jobs with `text` in their id or flow, and with `status` unless it is "". Yields

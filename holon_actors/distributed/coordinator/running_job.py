@@ -24,8 +24,22 @@ class RunningJob:
     """Input and listeners of a job. Which tasks are done is known to the scheduler."""
 
     __slots__ = (
-        *("client", "code", "failure", "followers", "input", "is_accepted", "log", "opened"),
-        *("opened_at", "slots", "submitter", "tasks", "times", "told", "until", "warning"),
+        "client",
+        "code",
+        "failure",
+        "followers",
+        "input",
+        "is_accepted",
+        "log",
+        "opened",
+        "opened_at",
+        "slots",
+        "submitter",
+        "tasks",
+        "times",
+        "told",
+        "until",
+        "warning",
     )
 
     def __init__(self, opened: OpenJob, client: ActorRef[Any] | None, now: float) -> None:

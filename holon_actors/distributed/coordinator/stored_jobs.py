@@ -95,9 +95,21 @@ class StoredJob:
     def parts(self) -> list[Any]:
         """Return the job as plain values and messages."""
         return [
-            *(self.opened, self.input, self.accepted_at, self.total, list(self.done)),
-            *(self.results, self.status, self.error, self.finished_at),
-            *(self.trace, self.log, self.begun, self.task, self.worker, self.logged),
+            self.opened,
+            self.input,
+            self.accepted_at,
+            self.total,
+            list(self.done),
+            self.results,
+            self.status,
+            self.error,
+            self.finished_at,
+            self.trace,
+            self.log,
+            self.begun,
+            self.task,
+            self.worker,
+            self.logged,
         ]
 
     @classmethod

@@ -27,19 +27,25 @@ class FlowWork:
     """
 
     __slots__ = (
-        *(
-            "_lines",
-            "_ranks",
-            "_ring",
-            "code",
-            "codes",
-            "has_keys",
-            "jobs",
-            "load",
-            "needs",
-            "only",
-        ),
-        *("pace_s", "parts", "pool", "slots", "turn", "used_at", "versions", "whole", "workers"),
+        "_lines",
+        "_ranks",
+        "_ring",
+        "code",
+        "codes",
+        "has_keys",
+        "jobs",
+        "load",
+        "needs",
+        "only",
+        "pace_s",
+        "parts",
+        "pool",
+        "slots",
+        "turn",
+        "used_at",
+        "versions",
+        "whole",
+        "workers",
     )
 
     def __init__(

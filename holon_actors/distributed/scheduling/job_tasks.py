@@ -61,8 +61,22 @@ class JobTasks:
     """
 
     __slots__ = (
-        *("code", "deaths", "done", "end", "held_from", "is_growing", "is_queued", "leases"),
-        *("pace_s", "piece", "plan", "retried", "suspects", "task_bytes", "waiting", "work"),
+        "code",
+        "deaths",
+        "done",
+        "end",
+        "held_from",
+        "is_growing",
+        "is_queued",
+        "leases",
+        "pace_s",
+        "piece",
+        "plan",
+        "retried",
+        "suspects",
+        "task_bytes",
+        "waiting",
+        "work",
     )
 
     def __init__(self, plan: JobPlan, work: FlowWork) -> None:

@@ -25,8 +25,23 @@ class WorkerLoad:
     """
 
     __slots__ = (
-        *("alone", "busy", "code", "draining", "extra", "flows", "has_ended", "leases", "load"),
-        *("least_weight", "members", "name", "offer", "reserved", "resting", "slots", "used"),
+        "alone",
+        "busy",
+        "code",
+        "draining",
+        "extra",
+        "flows",
+        "has_ended",
+        "leases",
+        "least_weight",
+        "load",
+        "members",
+        "name",
+        "offer",
+        "reserved",
+        "resting",
+        "slots",
+        "used",
     )
 
     def __init__(self, name: str, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:

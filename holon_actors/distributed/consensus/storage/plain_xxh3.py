@@ -30,8 +30,14 @@ _STRIPE = 64
 _BLOCK = 1024
 _SHORT_MAX = 240  # bytes; above, the data is read in blocks of stripes
 _BEGIN: tuple[int, ...] = (
-    *(_PRIME32_3, _PRIME64_1, _PRIME64_2, _PRIME64_3),
-    *(_PRIME64_4, _PRIME32_2, _PRIME64_5, _PRIME32_1),
+    _PRIME32_3,
+    _PRIME64_1,
+    _PRIME64_2,
+    _PRIME64_3,
+    _PRIME64_4,
+    _PRIME32_2,
+    _PRIME64_5,
+    _PRIME32_1,
 )
 
 
