@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from holon_actors import distributed
 from holon_actors.blocking._exchange import exchanged
 from holon_actors.blocking._loop import EndedByBlock, Loop
+from holon_actors.jobs import JobInfo, JobStatus, Progress
 
 __all__ = ["Coordinator", "Job"]
 
 
 class Job:
-    """A job that was submitted."""
+    """A job of a coordinator, and a `BlockingJobHandle`."""
 
     def __init__(self, loop: Loop, job: distributed.Job) -> None:
         self._loop = loop
@@ -25,22 +27,28 @@ class Job:
         return self._job.id
 
     @property
-    def progress(self) -> distributed.Progress:
+    def progress(self) -> Progress:
         """The job's progress."""
         return self._loop.call(lambda: self._job.progress)
 
     @property
-    def status(self) -> str:
-        """Return "running", "done", "failed" or "cancelled"."""
+    def status(self) -> JobStatus:
+        """The job's status, as for `holon_actors.distributed.Job`."""
         return self._loop.call(lambda: self._job.status)
 
-    def result(self) -> Any:
-        """Wait for the job to finish, and return its result or raise its error."""
-        return self._loop.run(_awaited(self._job))
+    def result(self, timeout: float | None = None) -> Any:
+        """Wait for the job to finish, and return its result or raise its error.
 
-    def cancel(self) -> None:
-        """Cancel the job, which leaves it without a result, for all clients."""
-        self._loop.call(self._job.cancel)
+        `timeout` limits this wait, in seconds, and not the job: after the `TimeoutError` the job
+        keeps running.
+        """
+        return self._loop.run(_awaited(self._job, timeout))
+
+    def cancel(self) -> JobInfo:
+        """Cancel the job for all clients, and return its summary. If the job is not found or no
+        coordinator leads, the summary has only what this client knows.
+        """
+        return self._loop.run(self._job._cancel_or_report())
 
 
 class Coordinator(EndedByBlock):
@@ -77,9 +85,9 @@ class Coordinator(EndedByBlock):
         """Return a job that was submitted, by this client or another one."""
         return Job(self._loop, self._loop.call(self._coordinator.job, id, **options))
 
-    def jobs(self, most: int = 1_000) -> list[distributed.JobInfo]:
-        """Return the newest jobs of all clients, the newest first."""
-        return self._loop.run(self._coordinator.jobs(most))
+    def jobs(self, most: int = 1_000, *, status: str | None = None) -> list[JobInfo]:
+        """Return the newest jobs of all clients, the newest first: all, or those with a status."""
+        return self._loop.run(self._coordinator.jobs(most, status=status))
 
     def describe(self, id: str) -> distributed.JobDetails:  # noqa: A002
         """Return a job's status, where it has spent its time, and what its tasks have logged."""
@@ -91,7 +99,7 @@ class Coordinator(EndedByBlock):
         """
         return exchanged(self._loop, lambda _: self._coordinator.logs(id, follow=follow), ())
 
-    def cancel(self, id: str) -> distributed.JobInfo:  # noqa: A002
+    def cancel(self, id: str) -> JobInfo:  # noqa: A002
         """Cancel a job for all clients. Returns its final state."""
         return self._loop.run(self._coordinator.cancel(id))
 
@@ -105,5 +113,6 @@ class Coordinator(EndedByBlock):
         self.stop()
 
 
-async def _awaited(job: distributed.Job) -> Any:
-    return await job
+async def _awaited(job: distributed.Job, timeout: float | None) -> Any:
+    async with asyncio.timeout(timeout):
+        return await job

@@ -17,7 +17,7 @@ from holon_actors.blocking.system import ActorSystem
 from holon_actors.durable.client.job_client import JobOptions
 from holon_actors.durable.engine import DRAIN_S
 from holon_actors.flows import Flow
-from holon_actors.jobs import Progress
+from holon_actors.jobs import JobStatus, Progress
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import require
@@ -28,7 +28,9 @@ T = TypeVar("T")
 
 
 class DurableJob(Generic[T]):
-    """A job in a store. Returned by `DurableEngine.submit`, `job` and `resume`."""
+    """A job in a store, and a `BlockingJobHandle`. Returned by `DurableEngine.submit`, `job` and
+    `resume`.
+    """
 
     def __init__(self, engine: DurableEngine, job: durable.DurableJob[T]) -> None:
         self._engine = engine
@@ -40,7 +42,7 @@ class DurableJob(Generic[T]):
         return self._job.id
 
     @property
-    def status(self) -> str:
+    def status(self) -> JobStatus:
         """The job's status, as last seen by this object. `describe` reads the current one."""
         return self._job.status
 

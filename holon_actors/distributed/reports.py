@@ -114,7 +114,7 @@ class DescribeJobs:
     most: int = 1_000
     offset: int | None = None
     text: str = ""  # a part of the id or of the flow's name, in any case
-    status: str = ""
+    status: str = ""  # before 0.3.0, it counts only in a search
 
 
 @message(name="holon.work.DescribeWorkers")

@@ -40,8 +40,9 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import render, terminal_width
 from holon_actors.distributed import Job, JobDetails, JobError, JobNotFound, LogLine
-from holon_actors.distributed.client.api import JobApi
+from holon_actors.distributed.client.api import LISTED_MAX, JobApi
 from holon_actors.flows.keep_going import name_within
+from holon_actors.jobs import STATUSES
 from holon_actors.typed_values.to_json import dump_json
 
 if TYPE_CHECKING:
@@ -50,8 +51,6 @@ if TYPE_CHECKING:
 __all__ = ["command", "patience_of", "print_result"]
 
 BAR_S = 0.2
-STATUSES = ("queued", "running", "waiting", "paused", "done", "failed", "cancelled")
-_FILTERED_MAX = 100_000  # jobs of a coordinator that --status and --flow look at
 # The words that follow each verb.
 VERBS = {
     **dict.fromkeys(("show", "result", "logs", "trace", "cancel"), ("ID",)),
@@ -249,8 +248,8 @@ async def _ask(
 
 async def _list(cluster: JobApi, options: dict[str, Any]) -> str:
     limit, status, flow = options["limit"], options["status"], options["flow"]
-    found = await cluster.jobs(limit if status is flow is None else max(limit, _FILTERED_MAX))
-    jobs = [job for job in found if status in (None, job.status) and flow in (None, job.flow)]
+    found = await cluster.jobs(limit if flow is None else max(limit, LISTED_MAX), status=status)
+    jobs = [job for job in found if flow in (None, job.flow)]
     if options["as_json"]:
         return dump_json(jobs[:limit])
     return table_text(list(job_rows(jobs[:limit])), of="jobs", width=terminal_width())

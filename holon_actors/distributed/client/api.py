@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable
 from contextlib import aclosing
-from dataclasses import replace
 from typing import Any
 
 from holon_actors.distributed.client.client_actor import FIND_S, SPARE_S, Contact
@@ -16,7 +15,7 @@ from holon_actors.distributed.client.input_check import (
     check_reduce,
     check_wait,
 )
-from holon_actors.distributed.client.job import Job
+from holon_actors.distributed.client.job import Job, cancel_job, describe_job
 from holon_actors.distributed.client.log_reader import LogReader
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.opening import send_job
@@ -24,19 +23,20 @@ from holon_actors.distributed.client.reducers import Reduce, name_of
 from holon_actors.distributed.client.results import result_of
 from holon_actors.distributed.client.sources import source_of
 from holon_actors.distributed.client.targets import target_of
-from holon_actors.distributed.messages import EACH, PROTOCOL, CancelJob, OpenJob
+from holon_actors.distributed.messages import EACH, PROTOCOL, OpenJob
 from holon_actors.distributed.nested_jobs import current_nesting
-from holon_actors.distributed.reports import DescribeJob, DescribeJobs, JobDetails, LogLine
+from holon_actors.distributed.reports import DescribeJobs, JobDetails, LogLine
 from holon_actors.flows import current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.task_output import current_output
-from holon_actors.jobs import JobInfo, JobNotFound, Progress
+from holon_actors.jobs import STATUSES, JobInfo, JobNotFound, Progress
 from holon_actors.trace_context import current_trace
+from holon_actors.typed_values.setting_checks import check_one_of
 
 __all__ = ["JobApi"]
 
-CANCEL_S = 0.05  # between two attempts
 FOLLOW_S = 0.2  # between two requests for new lines of a log
+LISTED_MAX = 100_000  # jobs that a client fetches to filter them itself
 
 
 class JobApi:
@@ -134,24 +134,26 @@ class JobApi:
         known.reduce = reduce or known.reduce
         return Job(self._contact, known)
 
-    async def jobs(self, most: int = 1_000) -> list[JobInfo]:
-        """Return the most recent jobs of all clients, newest first. Submitted jobs are listed until
-        they expire, other jobs only while they run.
+    async def jobs(self, most: int = 1_000, *, status: str | None = None) -> list[JobInfo]:
+        """Return the most recent jobs of all clients, newest first: all, or those with a status.
+        Submitted jobs are listed until they expire, other jobs only while they run.
+
+        No job of a coordinator is "queued", "waiting" or "paused".
         """
-        found: list[JobInfo] = await self._contact.ask(DescribeJobs(most))
-        return found
+        if status is not None:
+            check_one_of("jobs(status)", status, STATUSES)
+        found: list[JobInfo] = await self._contact.ask(DescribeJobs(most, status=status or ""))
+        if status is None or all(job.status == status for job in found):
+            return found
+        # A coordinator of an older release has ignored the status.
+        found = await self._contact.ask(DescribeJobs(max(most, LISTED_MAX)))
+        return [job for job in found if job.status == status][:most]
 
     async def describe(self, id: str) -> JobDetails:  # noqa: A002
         """Return a job's status, a breakdown of its time, and the last lines that its tasks have
         logged. Raises `JobNotFound`.
         """
-        return await self._details(id, 0)
-
-    async def _details(self, job_id: str, log_from: int) -> JobDetails:
-        found: JobDetails | None = await self._contact.ask(DescribeJob(job_id, log_from))
-        if found is None:
-            raise JobNotFound(f"no job {job_id!r} is known to the coordinator")
-        return found
+        return await describe_job(self._contact, id)
 
     async def logs(
         self,
@@ -162,7 +164,8 @@ class JobApi:
         """Yield the last lines that a job's tasks have logged or printed. With `follow`, also yield
         new lines until the job ends. Raises `JobNotFound`.
         """
-        found, reader = await self._details(id, 0), LogReader()
+        found = await describe_job(self._contact, id)
+        reader = LogReader()
         while True:
             for line in reader.new_lines(found):
                 yield line
@@ -170,7 +173,7 @@ class JobApi:
                 return
             await asyncio.sleep(FOLLOW_S)
             try:
-                found = await self._details(id, reader.wanted)
+                found = await describe_job(self._contact, id, reader.wanted)
             except JobNotFound:  # it was not submitted, and has ended
                 return
 
@@ -178,16 +181,7 @@ class JobApi:
         """Cancel a job, for all clients. Returns its final status, because it may have finished
         already. Raises `JobNotFound`.
         """
-        found = (await self.describe(id)).info
-        while found.status == "running":
-            self._contact.send(CancelJob(id))
-            try:
-                found = (await self.describe(id)).info
-            except JobNotFound:  # it was not durable
-                return replace(found, status="cancelled")
-            if found.status == "running":  # the end is not stored yet, or the leader has died
-                await asyncio.sleep(CANCEL_S)
-        return found
+        return await cancel_job(self._contact, id)
 
     async def map(
         self,

@@ -1,20 +1,30 @@
-"""A job that was submitted."""
+"""A job that was submitted, and the requests about one job."""
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any
+import asyncio
+from collections.abc import Awaitable, Generator
+from dataclasses import replace
+from typing import Any, cast
 
+from holon_actors.actors import AskTimeout
 from holon_actors.distributed.client.client_actor import Contact
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.results import result_of
-from holon_actors.jobs import Progress
+from holon_actors.distributed.errors import CoordinatorUnreachable
+from holon_actors.distributed.messages import CancelJob
+from holon_actors.distributed.reports import DescribeJob, JobDetails
+from holon_actors.jobs import JobInfo, JobNotFound, JobStatus, Progress
 
-__all__ = ["Job", "Progress"]
+__all__ = ["Job", "Progress", "cancel_job", "describe_job"]
+
+CANCEL_S = 0.05  # between two attempts
 
 
 class Job:
-    """A job of a coordinator. `await job` returns its result, or raises its error."""
+    """A job of a coordinator, and a `JobHandle`. `await job` returns its result, or raises its
+    error.
+    """
 
     def __init__(self, contact: Contact, opened: OpenedJob) -> None:
         self._contact = contact
@@ -32,14 +42,45 @@ class Job:
         return Progress(self._opened.received.count, self._opened.total)
 
     @property
-    def status(self) -> str:
-        """Return "running", "done", "failed" or "cancelled"."""
+    def status(self) -> JobStatus:
+        """The job's status, as last reported to this client: "running", "done", "failed" or
+        "cancelled". It is "unknown" if the job was not found, or this client has stopped.
+        """
         ended = self._opened.ended
-        return "running" if ended is None else ended.status
+        return "running" if ended is None else cast("JobStatus", ended.status)
 
-    def cancel(self) -> None:
-        """Cancel the job, for all clients."""
+    def cancel(self) -> Awaitable[JobInfo]:
+        """Cancel the job, for all clients. You need not await the result. If you do, it returns
+        or raises as `Coordinator.cancel` does.
+        """
         self._contact.cancel(self._opened)
+        return _Cancellation(self._contact, self.id)
+
+    async def _cancel_or_report(self) -> JobInfo:
+        """Cancel the job and return its summary. If no coordinator has one, return what this
+        client knows: the blocking `cancel` has never raised for that, or waited for a leader.
+        """
+        cancellation = self.cancel()
+        if not self._contact.is_found:
+            return self._summary(self.status)
+        try:
+            return await cancellation
+        except JobNotFound:
+            return self._summary("unknown" if self.status == "running" else self.status)
+        except (CoordinatorUnreachable, AskTimeout):
+            return self._summary(self.status)
+
+    def _summary(self, status: JobStatus) -> JobInfo:
+        opened = self._opened.opened
+        return JobInfo(
+            id=opened.id,
+            flow=opened.flow,
+            status=status,
+            done=self.progress.done,
+            total=self.progress.total,
+            priority=opened.priority,
+            durable=True,
+        )
 
     def __await__(self) -> Generator[Any, None, Any]:
         return self._awaited().__await__()
@@ -48,3 +89,38 @@ class Job:
         if not self._result:
             self._result = (await result_of(self._contact, self._opened),)
         return self._result[0]
+
+
+class _Cancellation:
+    """The result of `Job.cancel`. A coroutine would warn if it is never awaited, and a task would
+    log an error if its client stops first.
+    """
+
+    def __init__(self, contact: Contact, job_id: str) -> None:
+        self._contact = contact
+        self._job_id = job_id
+
+    def __await__(self) -> Generator[Any, None, JobInfo]:
+        return cancel_job(self._contact, self._job_id).__await__()
+
+
+async def describe_job(contact: Contact, job_id: str, log_from: int = 0) -> JobDetails:
+    """Return a job's details, with its log from the line `log_from` on. Raises `JobNotFound`."""
+    found: JobDetails | None = await contact.ask(DescribeJob(job_id, log_from))
+    if found is None:
+        raise JobNotFound(f"no job {job_id!r} is known to the coordinator")
+    return found
+
+
+async def cancel_job(contact: Contact, job_id: str) -> JobInfo:
+    """Cancel a job, and return its summary once it has finished. Raises `JobNotFound`."""
+    found = (await describe_job(contact, job_id)).info
+    while found.status == "running":
+        contact.send(CancelJob(job_id))
+        try:
+            found = (await describe_job(contact, job_id)).info
+        except JobNotFound:  # it was not durable
+            return replace(found, status="cancelled")
+        if found.status == "running":  # the outcome is not stored yet, or the leader has died
+            await asyncio.sleep(CANCEL_S)
+    return found

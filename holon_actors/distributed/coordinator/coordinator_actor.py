@@ -194,8 +194,8 @@ class CoordinatorActor(Actor):
                 self._search(_Search(steps, self.defer_reply()))
             case DescribeWorkers():
                 self.reply(runner.workers.describe())
-            case DescribeJobs(most=most):
-                self.reply(runner.reports.newest(most))
+            case DescribeJobs(most=most, status=status):
+                self.reply(runner.reports.newest(most, status))
             case ReadKept():
                 runner.kept.read(message, self.defer_reply().send)
 

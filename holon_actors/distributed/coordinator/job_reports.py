@@ -139,12 +139,14 @@ class JobReports:
             info, trace, lines, _traceback(end.error), log.count, end.task, end.worker
         )
 
-    def newest(self, most: int) -> list[JobInfo]:
-        """Return the newest jobs, the newest first."""
+    def newest(self, most: int, status: str = "") -> list[JobInfo]:
+        """Return the newest jobs, the newest first: those with `status`, unless it is empty."""
         shift_s = self._wall() - self._clock()
         table = self._store.table.jobs
-        ended = (job_id for job_id in reversed(table) if job_id not in self._jobs)
-        running = nlargest(most, self._jobs.values(), key=attrgetter("opened_at"))
+        stored = table.with_status(status) if status else reversed(table)
+        ended = (job_id for job_id in stored if job_id not in self._jobs)
+        in_flight = self._jobs.values() if status in ("", "running") else ()
+        running = nlargest(most, in_flight, key=attrgetter("opened_at"))
         infos = [self._of_running(job, shift_s) for job in running]
         infos += [_of_stored(table[job_id]) for job_id in islice(ended, max(0, most))]
         return nlargest(most, infos, key=attrgetter("accepted_at"))

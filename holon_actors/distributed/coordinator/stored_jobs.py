@@ -179,6 +179,10 @@ class StoredJobs(MutableMapping[str, StoredJob]):
             elif job is not None:
                 yield job.accepted_at, job_id, job.opened.flow, job.status
 
+    def with_status(self, status: str) -> Iterator[str]:
+        """Return the ids of the jobs with a status, the newest first."""
+        return (job_id for _, job_id, _, found in self.summaries(status) if found == status)
+
     def copies(self) -> Iterator[StoredJob]:
         """Return the jobs as they are now, to be read later."""
         jobs = [job if isinstance(job, tuple) else job.copy() for job in self._jobs.values()]
