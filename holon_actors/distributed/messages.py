@@ -256,6 +256,7 @@ class OpenJob:
     wait_for_workers_s: float | None = None
     depth: int = 0  # of jobs whose tasks wait for this one
     holds_slot: bool = False  # its client is a task that keeps its slot while it waits
+    input_digests: dict[str, str] | None = None  # of a job whose id the caller has chosen
 
     @property
     def gives_list(self) -> bool:

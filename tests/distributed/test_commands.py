@@ -62,6 +62,17 @@ def test_a_client_runs_flows_on_a_cluster_of_commands(address: str) -> None:
     assert asyncio.run(use()) == (49, 4950)
 
 
+def test_submit_rejects_an_id_that_is_used_for_another_input(address: str) -> None:
+    def submit(value: str) -> Result:
+        options = ("--input", value, "--id", "reused", "--wait", "--on", address)
+        return holon("submit", f"{FLOWS}:square", *options)
+
+    assert submit("3").stdout == submit("x=3").stdout == "9\n"
+    rejected = submit("4")
+    assert rejected.exit_code == 2
+    assert "the job id 'reused' is used for another flow or input" in rejected.stderr
+
+
 def test_the_metrics_of_a_coordinator_say_how_much_waits(
     coordinator: Started, address: str
 ) -> None:

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from holon_actors.cli.main import cli
-from holon_actors.distributed import CoordinatorClient
+from holon_actors.distributed import CoordinatorClient, KeyReused
 from tests.distributed.processes import Started
 from tests.mesh.processes import FLOWS as SERVED
 from tests.support.last_release import THIS_VERSION, Release
@@ -38,6 +38,15 @@ def test_a_cluster_works_while_it_is_upgraded(older: str, earlier_version: Relea
             with pytest.raises(ValueError, match="no") as error:
                 await client.execute("fail", "no")
             assert "on worker w1" in str(error.value.__notes__)
+
+            for _ in range(2):
+                assert await (await client.submit("square", 3, id="same")) == 9
+            with pytest.raises(KeyReused):
+                await client.submit("total", [3], id="same")
+            failed = await client.submit("fail", "no")
+            await asyncio.gather(failed, return_exceptions=True)
+            assert [info.id for info in await client.jobs(1, status="done")] == ["same"]
+            assert (await failed.cancel()).status == "failed"
 
     coordinator = Started(
         "coordinator", "--bind", "tcp://127.0.0.1:0", version=version("coordinator")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Any
 
 from holon_actors.distributed.client.client_actor import FIND_S, SPARE_S, Contact
@@ -15,12 +16,14 @@ from holon_actors.distributed.client.input_check import (
     check_reduce,
     check_wait,
 )
+from holon_actors.distributed.client.input_digests import digests_of
 from holon_actors.distributed.client.job import Job, cancel_job, describe_job
 from holon_actors.distributed.client.log_reader import LogReader
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.opening import send_job
 from holon_actors.distributed.client.reducers import Reduce, name_of
 from holon_actors.distributed.client.results import result_of
+from holon_actors.distributed.client.reused_ids import check_not_reused
 from holon_actors.distributed.client.sources import source_of
 from holon_actors.distributed.client.targets import target_of
 from holon_actors.distributed.messages import EACH, PROTOCOL, OpenJob
@@ -30,6 +33,7 @@ from holon_actors.flows import current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.task_output import current_output
 from holon_actors.jobs import STATUSES, JobInfo, JobNotFound, Progress
+from holon_actors.serving.errors import KeyReused
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of
 
@@ -100,17 +104,39 @@ class JobApi:
 
         Its result is available for an hour after it finishes, see `SchedulingSettings.keep`.
         Submitting again with the same `id` returns the same job.
+
+        Raises:
+            KeyReused: the id belongs to a job that is known to have another flow or input.
         """
         check_reduce(reduce, partition, each=each)
         options = timeout, priority, hash_key, wait_for_workers
         joining = EACH if each else name_of(reduce)
-        job, check = self._job_of(
+        new, check = self._job_of(
             served, *options, job_id=id, each=each, durable=True, reduce=joining
         )
-        job.reduce = reduce
+        if id:
+            # Only workers validate all of a partition.
+            digests = digests_of(data, check if partition is None else None, each=each)
+            new.opened = replace(new.opened, input_digests=digests)
+        wanted = new.opened
+        new.reduce = reduce
+        job = await self._accepted(new, data, partition, check)
+        if id:
+            try:
+                await check_not_reused(self._contact, wanted, job)
+            except KeyReused:
+                if new.reduce is reduce:
+                    new.reduce = None  # it follows the other job now, and `job(id)` finds it
+                raise
+        job.reduce = reduce or job.reduce
+        return Job(self._contact, job)
+
+    async def _accepted(
+        self, job: OpenedJob, data: Any, partition: str | None, check: InputCheck | None
+    ) -> OpenedJob:
+        """Send a job, and return the job with its id once the coordinator has accepted that."""
         try:
             job = await send_job(self._contact, job, data, partition, check)
-            job.reduce = reduce or job.reduce
             while not job.is_accepted:
                 job.changed.clear()
                 await self._contact.wait_changed(job)
@@ -119,7 +145,7 @@ class JobApi:
             raise
         if not job.was_opened:  # else it may have failed already, which is for `await job`
             job.check()
-        return Job(self._contact, job)
+        return job
 
     def job(self, id: str, *, reduce: Reduce | None = None) -> Job:  # noqa: A002
         """Return a job that this client or another one has submitted.

@@ -370,6 +370,8 @@ class ClientActor(Actor):
             job.slots = message.slots
         elif not job.is_accepted and not message.is_followed:
             self._contact.send(FollowJob(job.opened.id, PROTOCOL))
+        if message.opened is not None or message.is_followed:
+            job.is_confirmed = True
         job.is_accepted = job.was_opened = True
         job.changed.set()
 

@@ -13,8 +13,10 @@ from holon_actors.distributed.slices import sliced
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.inputs import bind_input
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
+from holon_actors.typed_values.field_defaults import with_real_defaults
 
 __all__ = ["InputCheck", "check_opening", "check_reduce", "check_wait"]
 
@@ -91,6 +93,22 @@ class InputCheck:
                 error.add_note(f"input of task {first + index} of flow {flow.meta.name!r}")
                 return index, error
         return None
+
+    def arguments(self, item: Any) -> tuple[dict[str, Any], tuple[Any, ...]] | None:
+        """Return the validated arguments that an input makes: those with a name, defaults
+        included, and those for `*args`. Returns None unless the flow starts with a function.
+        Raises `FlowInputError`.
+        """
+        body = entry_of(self._flow).body
+        if not isinstance(body, FunctionBody):
+            return None
+        call = bind_input(self._flow.meta.name, body.parameters, coerce_input(self._flow, item))
+        positional = body.parameters.positional
+        named = dict(zip(positional, call.args, strict=False)) | call.kwargs
+        if omitted := body.parameters.names - named.keys():
+            declared = with_real_defaults(body.function).parameters
+            named |= {name: declared[name].default for name in omitted}
+        return named, call.args[len(positional) :]
 
     def partition(self, name: str, data: Any, others: dict[str, Any] | None) -> None:
         """Check the parameter that gets slices. Raises `FlowInputError`."""

@@ -37,6 +37,7 @@ class OpenedJob:
         self.reduce = reduce  # joins the results of slices
         self.is_accepted = False  # or it has ended
         self.was_opened = False  # a coordinator has accepted it
+        self.is_confirmed = False  # `opened` is what the coordinator has stored for this id
         self.changed = asyncio.Event()
         self.sent = 0  # tasks whose input is on its way or there
         self.sent_bytes = 0  # of their input

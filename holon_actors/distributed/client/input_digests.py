@@ -1,0 +1,177 @@
+"""Digests of a job's input, by which a client detects that an id is reused for another input.
+
+The one rule: equal inputs are never reported as different. So the digests ignore the order of keys,
+the kind of a sequence and the type of a number, and an input that they cannot describe has none.
+
+Coordinators store the digests, and clients of other releases compare them. To change how one is
+computed, give it a new key.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime as dt
+import sys
+from collections import deque
+from collections.abc import Iterable, Mapping
+from decimal import Decimal
+from enum import Enum
+from hashlib import blake2b
+from typing import Any, NamedTuple
+from uuid import UUID
+
+from holon_actors.distributed.client.input_check import InputCheck
+
+__all__ = ["digests_of", "inputs_differ"]
+
+_GIVEN = "given"  # the input as the caller has passed it
+_STRUCTURE = "structure"  # its types and keys
+_VALIDATED = "validated"  # the arguments that the flow gets; only a client with the flow knows them
+
+# A larger input has no digests, because computing them would block the event loop.
+_VALUES_MAX = 100_000
+_BYTES_PER_VALUE = 100
+
+
+def digests_of(data: Any, check: InputCheck | None, *, each: bool) -> dict[str, str] | None:
+    """Return the digests of an input, or None if it cannot be compared. It reads no iterator."""
+    try:
+        given = _Describer().describe(data)
+    except (_NotComparable, RecursionError):
+        return None
+    digests = {_GIVEN: _hash(given.content), _STRUCTURE: _hash(given.structure)}
+    if check is not None:
+        validated = _validated(data, check, each=each)
+        # Validation may add what differs each time, such as a random default.
+        if validated is not None and validated == _validated(data, check, each=each):
+            digests[_VALIDATED] = validated
+    return digests
+
+
+def inputs_differ(first: Mapping[str, str] | None, second: Mapping[str, str] | None) -> bool:
+    """Return whether the inputs with these digests are known to differ."""
+    if first is None or second is None:
+        return False
+    equal = {key: first[key] == second[key] for key in first.keys() & second.keys()}
+    if equal.get(_GIVEN, True):
+        return False
+    if _VALIDATED in equal:
+        return not equal[_VALIDATED]
+    # With another structure they may be the same arguments, such as a list and a dict of them.
+    return equal.get(_STRUCTURE, False)
+
+
+def _validated(data: Any, check: InputCheck, *, each: bool) -> str | None:
+    try:
+        arguments = [check.arguments(item) for item in (data if each else [data])]
+        if None in arguments:
+            return None
+        return _hash(_Describer().describe(arguments).content)
+    except Exception:  # noqa: BLE001  # validators raise anything; sending the input reports it
+        return None
+
+
+def _hash(text: str) -> str:
+    return blake2b(text.encode(), digest_size=16).hexdigest()
+
+
+class _NotComparable(Exception):
+    """A value is too large, or of a class whose equality is not known here."""
+
+
+class _Description(NamedTuple):
+    content: str
+    structure: str
+
+
+class _Describer:
+    """Describes one value, within the limit on its size."""
+
+    def __init__(self) -> None:
+        self._values_left = _VALUES_MAX
+
+    def describe(self, value: Any) -> _Description:
+        """Return the description of a value. Raises `_NotComparable`."""
+        self._count(1)
+        if isinstance(value, int | float | Decimal):
+            return _Description(_number_text(value), "number")
+        if isinstance(value, str):
+            self._count(len(value) // _BYTES_PER_VALUE)
+            return _Description(ascii(str.__str__(value)), "string")
+        if isinstance(value, bytes | bytearray):
+            self._count(len(value) // _BYTES_PER_VALUE)
+            return _Description(f"bytes({value.hex()})", "bytes")
+        if isinstance(value, list | tuple | range | deque):
+            return self._collection("list", value)
+        if isinstance(value, set | frozenset):
+            return self._collection("set", value)
+        if isinstance(value, dict):
+            return self._mapping(value.items())
+        return self._object(value)
+
+    def _count(self, values: int) -> None:
+        self._values_left -= values
+        if self._values_left < 0:
+            raise _NotComparable
+
+    def _collection(self, kind: str, values: Iterable[Any]) -> _Description:
+        items = [self.describe(value) for value in values]
+        contents = [item.content for item in items]
+        if kind == "set":
+            contents.sort()
+        structures = sorted({item.structure for item in items})
+        return _Description(_joined(kind, contents), _joined(kind, structures))
+
+    def _mapping(self, pairs: Iterable[tuple[Any, Any]]) -> _Description:
+        items = sorted((self.describe(key).content, self.describe(value)) for key, value in pairs)
+        return _Description(
+            content=_joined("dict", (f"{key}:{item.content}" for key, item in items)),
+            structure=_joined("dict", (f"{key}:{item.structure}" for key, item in items)),
+        )
+
+    def _object(self, value: Any) -> _Description:
+        if dataclasses.is_dataclass(value) and not isinstance(value, type):
+            names = [field.name for field in dataclasses.fields(value) if field.compare]
+            return self._mapping((name, getattr(value, name, None)) for name in names)
+        if _is_instance(value, "pydantic", "BaseModel"):
+            return self._mapping((vars(value) | (value.model_extra or {})).items())
+        if _is_instance(value, "numpy", "ndarray") or _is_instance(value, "numpy", "generic"):
+            is_numeric = value.dtype.kind in "biuf" and value.dtype.char != "g"
+            if not is_numeric or value.size > self._values_left:
+                raise _NotComparable
+            return self.describe(value.tolist())
+        kind, text = _scalar(value)
+        return _Description(f"{kind}({text})", kind)
+
+
+def _joined(kind: str, parts: Iterable[str]) -> str:
+    return f"{kind}({','.join(parts)})"
+
+
+def _is_instance(value: Any, module: str, name: str) -> bool:
+    """Return whether a value is of a library's class, without importing the library."""
+    return isinstance(value, getattr(sys.modules.get(module), name, ()))
+
+
+def _number_text(number: float | Decimal) -> str:
+    """Return the same string for equal numbers of any type."""
+    if isinstance(number, int):
+        return hex(number)
+    if isinstance(number, Decimal) and number.is_nan():
+        return "nan"
+    rounded = float(number)
+    return hex(int(number)) if rounded.is_integer() else rounded.hex()
+
+
+def _scalar(value: Any) -> tuple[str, str]:
+    """Return the kind of a value and its string. Raises `_NotComparable`."""
+    cls = type(value)
+    if value is None:
+        return "none", ""
+    if isinstance(value, Enum):
+        return "member", ascii(value.name)
+    if cls is dt.datetime and value.utcoffset() is not None:
+        return "instant", str(value - dt.datetime(1970, 1, 1, tzinfo=dt.UTC))
+    if cls in (dt.datetime, dt.date, dt.timedelta, UUID):
+        return cls.__name__, str(value)
+    raise _NotComparable
