@@ -14,8 +14,8 @@ from holon_actors.actors import SystemNotRunning
 from holon_actors.blocking._loop import Loop, client_loop
 from holon_actors.blocking.entity_ref import EntityRef
 from holon_actors.blocking.system import ActorSystem
-from holon_actors.durable.client.job_client import JobOptions
-from holon_actors.durable.engine import DRAIN_S
+from holon_actors.durable import DRAIN_S
+from holon_actors.durable.client import JobOptions
 from holon_actors.flows import Flow
 from holon_actors.jobs import JobStatus, Progress
 from holon_actors.serving.catalog import Flows

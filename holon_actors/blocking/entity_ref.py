@@ -11,9 +11,7 @@ from typing import Any, TypeVar, overload
 from holon_actors import durable
 from holon_actors.actors import ActorSystem, Request
 from holon_actors.blocking._loop import BlockedLoop, Loop, client_loop
-from holon_actors.durable.connection.current import shared_system
-from holon_actors.durable.entities.refs import ASK_TIMEOUT_S, refs_in
-from holon_actors.durable.entities.router import client_system
+from holon_actors.durable import ASK_TIMEOUT_S, client_system, refs_in, shared_system
 from holon_actors.errors import ConfigError
 from holon_actors.flows import active_probe
 from holon_actors.flows.durations import Duration

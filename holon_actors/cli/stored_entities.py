@@ -18,7 +18,7 @@ from holon_actors.cli.output.writing import data_only_stdout, render, terminal_w
 from holon_actors.cli.store_client import responding
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.admin import entity_queries
-from holon_actors.durable.client.new_jobs import check_id
+from holon_actors.durable.client import check_id
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["StoredEntities"]

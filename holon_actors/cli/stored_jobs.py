@@ -19,9 +19,8 @@ from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.store_client import responding
 from holon_actors.distributed import JobError
 from holon_actors.durable import ConfigError, DurableEngine, JobInfo, JobNotFound
-from holon_actors.durable.admin.job_checks import check_jobs
-from holon_actors.durable.admin.plain_values import plain_result
-from holon_actors.durable.client.job_client import CANCEL_WAIT_S
+from holon_actors.durable.admin import check_jobs, plain_result
+from holon_actors.durable.client import CANCEL_WAIT_S
 from holon_actors.jobs import FINISHED
 from holon_actors.typed_values.to_json import dump_json
 

@@ -6,8 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from holon_actors.cli.store_client import client_at
-from holon_actors.durable.admin import dead_letters
-from holon_actors.durable.admin.dead_letters import DeadLetterInfo
+from holon_actors.durable.admin import DeadLetterInfo, dead_letters
 from holon_actors.integrations.consuming.letters import LetterNotFound
 
 __all__ = ["stored_letters"]

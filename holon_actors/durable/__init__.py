@@ -1,17 +1,28 @@
-"""Durable flows and entities: jobs and actors whose progress and state are in a store."""
+"""Durable flows and entities: jobs and actors whose progress and state are in a store.
+
+The names in `__all__` are public. Those that are imported with `as` are for `holon_actors.blocking`.
+"""
 
 from holon_transports.errors import CodecError
 
 from holon_actors.actors import ActorNotFound, AskDeadlock, AskTimeout, MailboxFull, NodeUnreachable
-from holon_actors.durable.client.job_client import DurableJob
-from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, StepInfo
-from holon_actors.durable.client.schedule_reports import ScheduleInfo
-from holon_actors.durable.codec.values import ValueTooLarge
+from holon_actors.durable.client import (
+    DurableJob,
+    DurableJobDetails,
+    InvalidEvent,
+    ScheduleInfo,
+    StepInfo,
+)
+from holon_actors.durable.codec import ValueTooLarge
+from holon_actors.durable.connection import shared_system as shared_system
+from holon_actors.durable.engine import DRAIN_S as DRAIN_S
 from holon_actors.durable.engine import DurableEngine
-from holon_actors.durable.entities.entity import Entity, JobUpdate
-from holon_actors.durable.entities.refs import EntityRef
+from holon_actors.durable.entities import ASK_TIMEOUT_S as ASK_TIMEOUT_S
+from holon_actors.durable.entities import Entity, EntityRef, JobUpdate
+from holon_actors.durable.entities import client_system as client_system
+from holon_actors.durable.entities import refs_in as refs_in
 from holon_actors.durable.errors import JobPaused, StateUnreadable, StoreUnavailable
-from holon_actors.durable.schedules.schedule import Schedule
+from holon_actors.durable.schedules import Schedule
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.jobs import JobCancelled, JobInfo, JobNotFound, JobTimeout

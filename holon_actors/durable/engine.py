@@ -12,21 +12,21 @@ from types import TracebackType
 from typing import Any, Literal, Self
 
 from holon_actors.actors import ActorSystem
-from holon_actors.durable.client.job_client import JobClient
-from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.connection.current import current_engine, shared_system
-from holon_actors.durable.connection.periodic_tasks import DurableSupervisor
-from holon_actors.durable.entities.engine_part import Entities
-from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.refs import EntityRef, bound_ref, load_with_refs
-from holon_actors.durable.entities.states import allow_classes_of
-from holon_actors.durable.host.job_runner import JobRunner
-from holon_actors.durable.host.preparation import prepare_steps
+from holon_actors.durable.client import JobClient, JobStore
+from holon_actors.durable.connection import DurableSupervisor, current_engine, shared_system
+from holon_actors.durable.entities import (
+    Entities,
+    Entity,
+    EntityRef,
+    allow_classes_of,
+    bound_ref,
+    load_with_refs,
+)
+from holon_actors.durable.host import JobRunner, prepare_steps
 from holon_actors.durable.metrics import EngineMetrics
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows.layouts import Head, Outcome
-from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.scheduler import Scheduler, declare
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import Head, Outcome
+from holon_actors.durable.schedules import Schedule, Scheduler, declare
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation, active_probe
 from holon_actors.flows.context import Context as FlowContext

@@ -5,20 +5,17 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.periodic_tasks import PeriodicTask
-from holon_actors.durable.rows import entity_layouts, keys
-from holon_actors.durable.rows.layouts import unpack
+from holon_actors.durable.connection import Idle, PeriodicTask
+from holon_actors.durable.rows import entity_layouts, keys, unpack
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.serving.statistics import BOUNDS_S
 from holon_actors.storage.store import Range
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
 if TYPE_CHECKING:
-    from holon_actors.durable.client.job_store import JobStore
-    from holon_actors.durable.entities.engine_part import Entities
-    from holon_actors.durable.entities.host import EntityHost
-    from holon_actors.durable.host.job_runner import JobRunner
+    from holon_actors.durable.client import JobStore
+    from holon_actors.durable.entities import Entities, EntityHost
+    from holon_actors.durable.host import JobRunner
 
 __all__ = ["ENTITY_METRICS", "METRICS", "EngineMetrics"]
 

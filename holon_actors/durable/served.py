@@ -15,17 +15,14 @@ from weakref import WeakKeyDictionary
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client.new_jobs import NewJob, check_id, new_job
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import load_error
-from holon_actors.durable.connection.current import current_engine
-from holon_actors.durable.connection.store_connection import POLL_S, UNAVAILABLE_S
+from holon_actors.durable.client import NewJob, check_id, new_job
+from holon_actors.durable.codec import load_error, values
+from holon_actors.durable.connection import POLL_S, UNAVAILABLE_S, current_engine
 from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.errors import JobPaused
-from holon_actors.durable.host.preparation import prepare_steps
-from holon_actors.durable.replay.compiling import compiled
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, Outcome
+from holon_actors.durable.host import prepare_steps
+from holon_actors.durable.replay import compiled
+from holon_actors.durable.rows import Head, Outcome, keys
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.flow import goes_by_kind

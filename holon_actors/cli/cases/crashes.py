@@ -9,7 +9,7 @@ from typing import Any
 
 from holon_actors.cli.cases.case import Case
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.admin.crash_store import Crash, CrashingConnection, CrashStore
+from holon_actors.durable.admin import Crash, CrashingConnection, CrashStore
 from holon_actors.flows import Flow
 from holon_actors.flows.requirements import labels_of
 from holon_actors.runtime import Engine

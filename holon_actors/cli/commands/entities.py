@@ -136,8 +136,10 @@ def _action(
 
 
 def _message_of(entity_type: str, word: str, options: dict[str, Any]) -> object:
-    from holon_actors.durable.entities.json_messages import JsonMessage  # noqa: PLC0415  # slow
-    from holon_actors.durable.entities.states import allow_classes_of  # noqa: PLC0415  # as above
+    from holon_actors.durable.admin import (
+        JsonMessage,  # slow
+        allow_classes_of,  # as above
+    )
 
     message = JsonMessage(message_text(word, options["input_format"], options["max_input"]))
     if options["file"] is None:

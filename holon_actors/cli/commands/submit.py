@@ -156,7 +156,7 @@ async def _store(
 ) -> None:
     from holon_actors.cli.store_client import client_at, responding  # noqa: PLC0415  # only here
     from holon_actors.cli.stored_jobs import StoredJobs  # noqa: PLC0415  # as above
-    from holon_actors.durable.client.new_jobs import check_id, new_job  # noqa: PLC0415  # as above
+    from holon_actors.durable.client import check_id, new_job  # noqa: PLC0415  # as above
 
     job_id = uuid4().hex if options["job_id"] is None else options["job_id"]
     check_id("--id", job_id)

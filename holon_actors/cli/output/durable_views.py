@@ -8,9 +8,8 @@ from typing import Any
 from holon_actors.cli.output.job_views import field_lines, time_text, took_s
 from holon_actors.cli.output.reporting import printable, shortened, visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
-from holon_actors.durable.admin.job_checks import CheckReport
-from holon_actors.durable.client.schedule_reports import ScheduleInfo
+from holon_actors.durable import DurableJobDetails, JobInfo, ScheduleInfo, StepInfo
+from holon_actors.durable.admin import CheckReport
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["check_text", "details_text", "job_rows", "schedule_row"]

@@ -9,7 +9,7 @@ from typing import Any
 from holon_actors.cli.output.job_views import time_text
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.durable.admin.entity_queries import (
+from holon_actors.durable.admin import (
     EntityDetails,
     EntityInfo,
     Event,

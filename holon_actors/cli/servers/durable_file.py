@@ -13,7 +13,7 @@ from holon_actors.cli.servers.served_flows import (
     loaded_schedules,
 )
 from holon_actors.durable import DurableEngine, Entity, Schedule
-from holon_actors.durable.replay.compiling import compiled
+from holon_actors.durable.client import check_can_be_job
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.stages import is_durable
@@ -53,13 +53,13 @@ def load_durable(target: str | None, packages: Sequence[str] = ()) -> DurableFil
     flows += flows_of_packages(packages)
     file = DurableFile.of(target, flows, packages)
     if not (file.flows or file.schedules or file.entities):
-        compiled(flows[0])  # raises the reason
+        check_can_be_job(flows[0])  # raises the reason
     return file
 
 
 def _can_be_job(flow: Flow[Any, Any]) -> bool:
     try:
-        compiled(flow)
+        check_can_be_job(flow)
     except ConfigError:  # such as a generator
         return False
     return True

@@ -1,1 +1,52 @@
 """What commands and the dashboard read and change in a store. They build no row keys themselves."""
+
+from holon_actors.durable.admin import dead_letters, entity_queries, job_views
+from holon_actors.durable.admin.crash_store import Crash, CrashingConnection, CrashStore
+from holon_actors.durable.admin.dead_letters import DeadLetterInfo, replay_dead_letters
+from holon_actors.durable.admin.entity_queries import (
+    EntityDetails,
+    EntityInfo,
+    Event,
+    HostSummary,
+    StateProblem,
+    StateReport,
+    TypeInfo,
+)
+from holon_actors.durable.admin.job_checks import CheckReport, JobProblem, check_jobs
+from holon_actors.durable.admin.job_search import Search, find_jobs
+from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
+from holon_actors.durable.admin.job_views import COUNT_MAX, json_text
+from holon_actors.durable.admin.plain_values import Plain, plain_result
+from holon_actors.durable.entities import JsonMessage, allow_classes_of
+
+__all__ = [
+    "COUNT_MAX",
+    "FILTERS",
+    "CheckReport",
+    "Crash",
+    "CrashStore",
+    "CrashingConnection",
+    "DeadLetterInfo",
+    "EntityDetails",
+    "EntityInfo",
+    "Event",
+    "HostSummary",
+    "JobProblem",
+    "JsonMessage",
+    "Plain",
+    "Search",
+    "StateProblem",
+    "StateReport",
+    "TypeInfo",
+    "Window",
+    "allow_classes_of",
+    "check_jobs",
+    "dead_letters",
+    "entity_queries",
+    "find_jobs",
+    "job_views",
+    "json_text",
+    "plain_result",
+    "read_timeline",
+    "replay_dead_letters",
+]

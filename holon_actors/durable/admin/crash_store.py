@@ -10,12 +10,10 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.records import read_records
+from holon_actors.durable.client import JobStore, read_records
 from holon_actors.durable.errors import JobPaused
-from holon_actors.durable.host.job_runner import JobRunner
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, Record
+from holon_actors.durable.host import JobRunner
+from holon_actors.durable.rows import Head, Record, keys
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.storage.store import Range, Snapshot, Store, Write

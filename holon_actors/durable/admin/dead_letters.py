@@ -11,17 +11,19 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
-from holon_actors.durable.codec.stored_errors import error_text, error_traceback
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import entity_layouts, keys
-from holon_actors.durable.rows.entity_layouts import (
+from holon_actors.durable.codec import error_text, error_traceback
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import (
     DEAD_LETTERS,
     DeadLetter,
+    Head,
+    JobInput,
     Name,
     Stored,
     Submitted,
+    entity_layouts,
+    keys,
 )
-from holon_actors.durable.rows.layouts import Head, JobInput
 from holon_actors.storage.store import Range, Row, Write
 
 __all__ = [

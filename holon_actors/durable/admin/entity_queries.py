@@ -14,22 +14,19 @@ from holon_transports.errors import CodecError
 
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.host import types_of
-from holon_actors.durable.entities.placement import HostInfo, Hosts
-from holon_actors.durable.entities.states import EntityType, plain_state
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.entities import Entity, EntityType, HostInfo, Hosts, plain_state, types_of
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.entity_layouts import (
+from holon_actors.durable.rows import (
     EMPTY_HEADS,
     HEADS,
     EntityHead,
+    Lease,
     Name,
     Reminder,
     Stored,
+    keys,
 )
-from holon_actors.durable.rows.layouts import Lease
 from holon_actors.storage.store import Range, Row, Snapshot
 
 __all__ = [

@@ -11,14 +11,11 @@ from heapq import merge
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.host.checking import check_job
-from holon_actors.durable.replay.matching import Pause
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, unpack
-from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.client import JobStore
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.host import check_job
+from holon_actors.durable.replay import Pause, Registry
+from holon_actors.durable.rows import Head, Peers, keys, unpack
 from holon_actors.flows.requirements import labels_of
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime import Engine
@@ -30,7 +27,7 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     import os
 
-    from holon_actors.durable.schedules.schedule import Schedule
+    from holon_actors.durable.schedules import Schedule
 
 __all__ = [
     "CheckReport",

@@ -13,9 +13,8 @@ from dataclasses import dataclass
 from heapq import merge
 from itertools import islice
 
-from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, unpack
+from holon_actors.durable.client import JobStore
+from holon_actors.durable.rows import Head, keys, unpack
 from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range
 

@@ -7,9 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Record
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Record, keys
 from holon_actors.storage.store import Range
 
 __all__ = ["FILTERS", "Window", "read_timeline"]

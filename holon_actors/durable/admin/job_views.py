@@ -10,14 +10,21 @@ from typing import Any
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
-from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.schedule_reports import read_schedules
-from holon_actors.durable.codec.stored_errors import error_traceback
-from holon_actors.durable.entities.placement import Hosts
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Event, Head, JobInput, Lease, Outcome, Record, unpack
-from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import SCHEDULING
+from holon_actors.durable.client import JobStore, read_schedules
+from holon_actors.durable.codec import error_traceback
+from holon_actors.durable.entities import Hosts
+from holon_actors.durable.rows import (
+    SCHEDULING,
+    Event,
+    Head,
+    JobInput,
+    Lease,
+    Outcome,
+    Peers,
+    Record,
+    keys,
+    unpack,
+)
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Row
 

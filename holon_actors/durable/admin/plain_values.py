@@ -7,11 +7,10 @@ from typing import Any, NamedTuple
 from holon_transports import CodecError
 from holon_transports.codec.stored import record_name
 
-from holon_actors.durable.client.job_client import JobClient
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import load_error
+from holon_actors.durable.client import JobClient
+from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
-from holon_actors.durable.rows.entity_layouts import Stored
+from holon_actors.durable.rows import Stored
 
 __all__ = ["Plain", "plain_message", "plain_of", "plain_result"]
 

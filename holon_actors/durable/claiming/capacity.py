@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.rows.layouts import Head
+from holon_actors.durable.rows import Head
 
 __all__ = ["Capacity"]
 

@@ -13,13 +13,9 @@ from typing import Any
 
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming import processes
-from holon_actors.durable.connection.idling import Idle, Renewal
-from holon_actors.durable.connection.periodic_tasks import PeriodicTask
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Lease
-from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.connection import Idle, PeriodicTask, Renewal, StoreConnection
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import Lease, Peers, keys
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
 __all__ = ["Leases"]

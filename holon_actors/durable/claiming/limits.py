@@ -8,10 +8,9 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import Any
 
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
-from holon_actors.durable.replay.calls import Limit, Permit
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import pack, unpack
+from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.replay import Limit, Permit
+from holon_actors.durable.rows import keys, pack, unpack
 from holon_actors.storage.store import ABSENT, Row, Write
 
 __all__ = ["Limits", "Release", "Slots"]

@@ -9,11 +9,10 @@ from typing import NamedTuple
 from holon_actors.durable.claiming.capacity import Capacity
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.owned_jobs import Claim, OwnedJobs
-from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import unpack
+from holon_actors.durable.client import Unreadable
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import keys, unpack
 from holon_actors.storage.store import Range, Row
 
 __all__ = ["NextJobs", "QueueRead"]

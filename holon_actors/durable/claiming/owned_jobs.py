@@ -6,8 +6,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import Head
+from holon_actors.durable.rows import Head, JobRows
 
 __all__ = ["Claim", "OwnedJob", "OwnedJobs"]
 

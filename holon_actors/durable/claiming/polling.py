@@ -6,8 +6,7 @@ from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.next_jobs import NextJobs
 from holon_actors.durable.claiming.takeover import Takeover
 from holon_actors.durable.claiming.timers import Timers
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.connection import POLL_S, Idle, StoreConnection
 from holon_actors.durable.rows import keys
 
 __all__ = ["Poller"]

@@ -8,11 +8,9 @@ from collections.abc import Sequence
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.owned_jobs import OwnedJobs
-from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import unpack
+from holon_actors.durable.client import Unreadable
+from holon_actors.durable.connection import Idle, StoreConnection
+from holon_actors.durable.rows import keys, unpack
 from holon_actors.storage.store import Row
 
 __all__ = ["Takeover"]

@@ -7,12 +7,9 @@ from collections.abc import Sequence
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.owned_jobs import OwnedJobs
-from holon_actors.durable.client.records import records_to_stop
-from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import decisions, keys
-from holon_actors.durable.rows.job_rows import INBOX_MARKERS
-from holon_actors.durable.rows.layouts import unpack
+from holon_actors.durable.client import Unreadable, records_to_stop
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import INBOX_MARKERS, decisions, keys, unpack
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Row, Write
 

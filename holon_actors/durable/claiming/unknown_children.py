@@ -8,13 +8,10 @@ from __future__ import annotations
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.owned_jobs import Claim
-from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import unpack
+from holon_actors.durable.client import Unreadable
+from holon_actors.durable.connection import Idle, StoreConnection
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import JobRows, keys, unpack
 from holon_actors.storage.store import Range
 
 __all__ = ["UnknownChildren"]

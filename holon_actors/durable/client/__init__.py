@@ -1,1 +1,42 @@
 """What callers do with the jobs of a store: submit, await, read, cancel and resume."""
+
+from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient, JobOptions
+from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.new_jobs import (
+    ID_MAX,
+    NewJob,
+    check_can_be_job,
+    check_id,
+    child_job,
+    new_job,
+)
+from holon_actors.durable.client.records import read_records, records_to_stop
+from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, StepInfo
+from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
+from holon_actors.durable.client.unreadable import Unreadable
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import needs_force
+
+__all__ = [
+    "CANCEL_WAIT_S",
+    "ID_MAX",
+    "DurableJob",
+    "DurableJobDetails",
+    "InvalidEvent",
+    "JobClient",
+    "JobOptions",
+    "JobStore",
+    "NewJob",
+    "ScheduleInfo",
+    "StepInfo",
+    "StoreConnection",
+    "Unreadable",
+    "check_can_be_job",
+    "check_id",
+    "child_job",
+    "needs_force",
+    "new_job",
+    "read_records",
+    "read_schedules",
+    "records_to_stop",
+]

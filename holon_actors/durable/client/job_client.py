@@ -17,11 +17,10 @@ from holon_actors.durable.client.new_jobs import check_id, new_job
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import load_error
+from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows.layouts import Head
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import Head
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.jobs import FINISHED, STATUSES, JobInfo, JobStatus, Progress
@@ -290,10 +289,9 @@ class JobClient:
         check_id("send_event(name)", name)
         if key is not None:
             check_id("send_event(key)", key)
-        data = values.dump(value, any_class=True)
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
-            return await jobs.send_event(id, name, data, key)
+            return await jobs.send_event(id, name, value, key)
 
     async def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002
         """Continue a failed or paused job. The step that has failed runs again, and the others keep

@@ -14,15 +14,24 @@ from holon_actors.durable.client.outcomes import Outcomes, not_found
 from holon_actors.durable.client.records import read_records, records_to_stop
 from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, info_of, steps_of
 from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import error_traceback
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import decisions, keys
-from holon_actors.durable.rows.job_rows import INBOX_MARKERS, JobRows, expiry_of
-from holon_actors.durable.rows.layouts import Event, Head, Outcome, Record, pack, unpack
-from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import schedule_key
-from holon_actors.durable.rows.schedule_times import schedule_of
+from holon_actors.durable.codec import error_traceback, values
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import (
+    INBOX_MARKERS,
+    Event,
+    Head,
+    JobRows,
+    Outcome,
+    Peers,
+    Record,
+    decisions,
+    expiry_of,
+    keys,
+    pack,
+    schedule_key,
+    schedule_of,
+    unpack,
+)
 from holon_actors.jobs import FINISHED, STATUSES, JobInfo
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import ABSENT, Range, Row, Store, Write
@@ -130,10 +139,11 @@ class JobStore:
         self._poll_soon()
         return is_created
 
-    async def send_event(self, job_id: str, name: str, value: bytes, key: str | None) -> bool:
+    async def send_event(self, job_id: str, name: str, value: object, key: str | None) -> bool:
         """Store an event, unless one with its key is stored. Returns False if the job has
         finished.
         """
+        data = values.dump(value, any_class=True)
         connection = self.connection
         snapshot = await connection.read([keys.only(keys.head(job_id))])
         if not snapshot.rows[0]:
@@ -146,7 +156,7 @@ class JobStore:
         unique = keys.number(row_version)
         mark = keys.event_key(job_id, head.nonce, name, key) + (unique if key is None else b"")
         event_key = keys.events(job_id, head.nonce, name) + keys.time(sent_at) + unique
-        puts = [(event_key, Event(name, value, sent_at).packed()), _marker_for(head, row_version)]
+        puts = [(event_key, Event(name, data, sent_at).packed()), _marker_for(head, row_version)]
         if key is None:
             puts.append(expiry_of(mark, sent_at + min(max(self._retention_s, 60), _EVENT_MARK_S)))
         await connection.write(Write(mark, ABSENT, row_version, pack(), puts))

@@ -8,12 +8,9 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.digests import input_digest, value_digest
-from holon_actors.durable.replay.compiling import compiled
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.job_rows import JobRows, child_nonce
-from holon_actors.durable.rows.layouts import Head, JobInput
+from holon_actors.durable.codec import input_digest, value_digest, values
+from holon_actors.durable.replay import compiled
+from holon_actors.durable.rows import Head, JobInput, JobRows, child_nonce, keys
 from holon_actors.flows import Flow, coerce_input, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.flows.schema import ExternalInput
@@ -21,7 +18,7 @@ from holon_actors.serving.catalog import Catalog
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["ID_MAX", "NewJob", "check_id", "child_job", "new_job"]
+__all__ = ["ID_MAX", "NewJob", "check_can_be_job", "check_id", "child_job", "new_job"]
 
 ID_MAX = 512
 
@@ -118,3 +115,8 @@ def child_job(parent: Head, job_id: str, flow: Flow[Any, Any], value: Any, now: 
     job.head.priority = parent.priority
     job.schedule(now)
     return job
+
+
+def check_can_be_job(flow: Flow[Any, Any]) -> None:
+    """Raise `ConfigError` for a flow that cannot run as a job, such as a generator."""
+    compiled(flow)

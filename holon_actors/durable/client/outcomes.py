@@ -10,11 +10,8 @@ from contextlib import suppress
 from contextvars import Context
 from itertools import count
 
-from holon_actors.durable.connection import idling
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, Outcome
-from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.connection import POLL_S, StoreConnection, idling
+from holon_actors.durable.rows import Head, Outcome, Peers, keys
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.storage.store import Row

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, Record
-from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Head, Peers, Record, keys
 
 __all__ = ["read_records", "records_to_stop"]
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from holon_actors.durable.rows.layouts import Head, Record
+from holon_actors.durable.rows import Head, Record
 from holon_actors.jobs import FINISHED, JobInfo
 from holon_actors.util.wire_names import wire_named
 

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import ScheduleRow, declared_by
-from holon_actors.durable.rows.schedule_times import SECOND, time_of
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import SECOND, Peers, ScheduleRow, declared_by, keys, time_of
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ScheduleInfo", "read_schedules"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from holon_actors.durable.rows.job_rows import JobRows
+from holon_actors.durable.rows import JobRows
 from holon_actors.storage.store import Row
 
 __all__ = ["Unreadable"]

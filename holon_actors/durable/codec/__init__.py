@@ -1,1 +1,24 @@
 """Converts values, errors and inputs to the bytes in a store, and computes their digests."""
+
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.code_names import names_in
+from holon_actors.durable.codec.digests import input_digest, value_digest
+from holon_actors.durable.codec.stored_errors import (
+    dump_error,
+    error_text,
+    error_traceback,
+    load_error,
+)
+from holon_actors.durable.codec.values import ValueTooLarge
+
+__all__ = [
+    "ValueTooLarge",
+    "dump_error",
+    "error_text",
+    "error_traceback",
+    "input_digest",
+    "load_error",
+    "names_in",
+    "value_digest",
+    "values",
+]

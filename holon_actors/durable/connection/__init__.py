@@ -1,1 +1,31 @@
 """One event loop's connection to a store, and the background work that uses it."""
+
+from holon_actors.durable.connection import idling
+from holon_actors.durable.connection.background_tasks import BackgroundTasks
+from holon_actors.durable.connection.current import current_engine, shared_system
+from holon_actors.durable.connection.idling import (
+    Idle,
+    Renewal,
+    is_renewal,
+    renewed_lease,
+    wake_times,
+)
+from holon_actors.durable.connection.periodic_tasks import DurableSupervisor, PeriodicTask
+from holon_actors.durable.connection.store_connection import POLL_S, UNAVAILABLE_S, StoreConnection
+
+__all__ = [
+    "POLL_S",
+    "UNAVAILABLE_S",
+    "BackgroundTasks",
+    "DurableSupervisor",
+    "Idle",
+    "PeriodicTask",
+    "Renewal",
+    "StoreConnection",
+    "current_engine",
+    "idling",
+    "is_renewal",
+    "renewed_lease",
+    "shared_system",
+    "wake_times",
+]

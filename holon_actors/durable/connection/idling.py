@@ -12,8 +12,7 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple, Protocol
 
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Lease
+from holon_actors.durable.rows import Lease, keys
 from holon_actors.storage.store import Range, Row, Store, Write
 
 __all__ = [

@@ -1,1 +1,36 @@
 """Entities: actors that are addressed by key, with state in a store and one owner."""
+
+from holon_actors.durable.entities.engine_part import Entities
+from holon_actors.durable.entities.entity import Entity, JobUpdate
+from holon_actors.durable.entities.host import EntityHost, types_of
+from holon_actors.durable.entities.json_messages import JsonMessage
+from holon_actors.durable.entities.placement import HostInfo, Hosts
+from holon_actors.durable.entities.refs import (
+    ASK_TIMEOUT_S,
+    EntityRef,
+    bound_ref,
+    load_with_refs,
+    refs_in,
+)
+from holon_actors.durable.entities.router import client_system
+from holon_actors.durable.entities.states import EntityType, allow_classes_of, plain_state
+
+__all__ = [
+    "ASK_TIMEOUT_S",
+    "Entities",
+    "Entity",
+    "EntityHost",
+    "EntityRef",
+    "EntityType",
+    "HostInfo",
+    "Hosts",
+    "JobUpdate",
+    "JsonMessage",
+    "allow_classes_of",
+    "bound_ref",
+    "client_system",
+    "load_with_refs",
+    "plain_state",
+    "refs_in",
+    "types_of",
+]

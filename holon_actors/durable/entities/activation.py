@@ -23,8 +23,7 @@ from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, fail
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.turns import Handled, Outcome, Turns
 from holon_actors.durable.entities.write_buffer import WriteBuffer
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.entity_layouts import UsedId, id_rows
+from holon_actors.durable.rows import UsedId, id_rows, keys
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Snapshot
 

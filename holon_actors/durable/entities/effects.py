@@ -12,9 +12,9 @@ from contextvars import ContextVar
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from holon_actors.durable.client.new_jobs import NewJob, check_id, new_job
+from holon_actors.durable.client import NewJob, check_id, new_job
 from holon_actors.durable.codec import values
-from holon_actors.durable.rows.entity_layouts import Name
+from holon_actors.durable.rows import Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.typed_values.setting_checks import require

@@ -8,13 +8,13 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from holon_actors.actors import ActorSystem
-from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client import JobStore
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.host import EntityHost, types_of
 from holon_actors.durable.entities.refs import EntityEngine
 from holon_actors.durable.entities.router import Router
 from holon_actors.durable.entities.sends import RecentSends
-from holon_actors.durable.host.job_runner import JobRunner
+from holon_actors.durable.host import JobRunner
 from holon_actors.typed_values.setting_checks import check_integer
 
 __all__ = ["Entities"]

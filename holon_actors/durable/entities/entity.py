@@ -7,8 +7,8 @@ from datetime import datetime
 from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import MessageUnhandled, NotInHandler, Request, message
-from holon_actors.durable.client.new_jobs import check_id
-from holon_actors.durable.connection.current import current_engine
+from holon_actors.durable.client import check_id
+from holon_actors.durable.connection import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.refs import ASK_TIMEOUT_S, EntityRef, bound_ref
 from holon_actors.flows.durations import Duration, seconds_of

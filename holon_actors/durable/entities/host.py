@@ -13,11 +13,14 @@ from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
 from holon_actors.actors.kernel.reply import DeferredReply
-from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.connection.background_tasks import BackgroundTasks
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.periodic_tasks import PeriodicTask
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.claiming import Leases
+from holon_actors.durable.connection import (
+    POLL_S,
+    BackgroundTasks,
+    Idle,
+    PeriodicTask,
+    StoreConnection,
+)
 from holon_actors.durable.entities import placement
 from holon_actors.durable.entities.activation import Activation, EntityActor
 from holon_actors.durable.entities.entity import Entity
@@ -36,9 +39,8 @@ from holon_actors.durable.entities.refs import EntityEngine
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Reminder
+from holon_actors.durable.host import TimeSlice
+from holon_actors.durable.rows import EntityHead, Name, Reminder, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.storage.store import ABSENT

@@ -9,12 +9,10 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.message import DeadLetterSuppression
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import dump_error, error_text
+from holon_actors.durable.codec import dump_error, error_text, values
 from holon_actors.durable.entities.entity import JobUpdate
 from holon_actors.durable.entities.turns import Handled, Outcome
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.entity_layouts import DeadLetter, Reminder, Stored
+from holon_actors.durable.rows import DeadLetter, Reminder, Stored, keys
 from holon_actors.errors import Rejected
 from holon_actors.storage.store import Row
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from holon_actors.actors import Request, message, register_message
-from holon_actors.durable.codec.stored_errors import dump_error
+from holon_actors.durable.codec import dump_error
 
 __all__ = ["MOVED", "Activate", "AskEntity", "Escaped", "Reply", "failed", "sendable"]
 

@@ -6,8 +6,7 @@ from collections.abc import Iterable
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
-from holon_actors.durable.rows.entity_layouts import Name
-from holon_actors.durable.rows.layouts import Lease
+from holon_actors.durable.rows import Lease, Name
 
 __all__ = ["HostInfo", "Hosts", "capability"]
 

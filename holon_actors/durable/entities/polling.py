@@ -9,13 +9,23 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.codec.stored_errors import dump_error
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.store_connection import POLL_S
-from holon_actors.durable.rows import entity_layouts, keys
-from holon_actors.durable.rows.entity_layouts import DeadLetter, EntityHead, Name, Stored, Submitted
-from holon_actors.durable.rows.layouts import Head, JobInput, Outcome, pack, unpack
+from holon_actors.durable.client import NewJob
+from holon_actors.durable.codec import dump_error
+from holon_actors.durable.connection import POLL_S, Idle
+from holon_actors.durable.rows import (
+    DeadLetter,
+    EntityHead,
+    Head,
+    JobInput,
+    Name,
+    Outcome,
+    Stored,
+    Submitted,
+    entity_layouts,
+    keys,
+    pack,
+    unpack,
+)
 from holon_actors.jobs import FINISHED
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Row, Write

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
-from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.connection import StoreConnection
 from holon_actors.storage.store import Range, Snapshot
 
 __all__ = ["SharedReads"]

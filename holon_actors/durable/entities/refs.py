@@ -11,12 +11,10 @@ from math import inf
 from typing import Any, Literal, Protocol, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import ActorSystem, Request, register_message
-from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.new_jobs import check_id
+from holon_actors.durable.client import JobStore, check_id
 from holon_actors.durable.codec import values
-from holon_actors.durable.connection.current import current_engine
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows.entity_layouts import Name
+from holon_actors.durable.connection import StoreConnection, current_engine
+from holon_actors.durable.rows import Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
 from holon_actors.flows.durations import Duration, seconds_of

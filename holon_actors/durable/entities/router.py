@@ -23,10 +23,8 @@ from holon_actors.actors import (
     MailboxFull,
     NodeUnreachable,
 )
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.digests import value_digest
-from holon_actors.durable.codec.stored_errors import load_error
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.codec import load_error, value_digest, values
+from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.entities.activation import Activation, reused
 from holon_actors.durable.entities.effects import current_turn
 from holon_actors.durable.entities.host import EntityHost
@@ -43,9 +41,7 @@ from holon_actors.durable.entities.refs import EntityEngine, load_with_refs
 from holon_actors.durable.entities.sends import RecentSends
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.rows import entity_layouts, keys
-from holon_actors.durable.rows.entity_layouts import EntityHead, Name, Stored, UsedId
-from holon_actors.durable.rows.layouts import Lease
+from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys
 from holon_actors.storage.store import ABSENT, Range, Write
 from holon_actors.util.backoff import backoff_s
 
@@ -125,7 +121,9 @@ class Router:
         """See `EntityRef.ask`."""
         if _asking_entity() == name:
             deadlock = AskDeadlock(name, type(message).__name__)
-            deadlock.args = (str(deadlock).replace("use tell", "use self.send"),)
+            deadlock.args = (
+                f"{name} asked itself {deadlock.message_type}, which would deadlock; use self.send",
+            )
             raise deadlock
         sends = self._sends.mark(name)
         search = _Search(
@@ -157,7 +155,10 @@ class Router:
                 self.connection.failure and f"the store is unavailable: {self.connection.failure}"
             )
             late = AskTimeout(name, type(message).__name__, timeout_s, 0, doing or search.doing)
-            late.args = (str(late).replace(", 0 unread)", "); it may still be applied"),)
+            late.args = (
+                f"{name} did not reply to {late.message_type} within {timeout_s:g} s ({late.doing});"
+                " it may still be applied",
+            )
             raise late from None
         if reply.status == "error":
             raise load_error(reply.data)

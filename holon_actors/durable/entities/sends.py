@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from contextvars import ContextVar
 
-from holon_actors.durable.rows.entity_layouts import Name
+from holon_actors.durable.rows import Name
 
 __all__ = ["RecentSends"]
 

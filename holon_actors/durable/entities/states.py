@@ -27,13 +27,11 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.code_names import names_in
+from holon_actors.durable.codec import names_in, values
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.rows.entity_layouts import Name
-from holon_actors.durable.rows.layouts import pack, unpack
+from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource, needs_of

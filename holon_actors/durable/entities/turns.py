@@ -11,13 +11,12 @@ from typing import Any, Protocol
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.durable.codec import values
-from holon_actors.durable.connection.current import current_engine
-from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
 from holon_actors.durable.entities.states import EntityType, Loaded
-from holon_actors.durable.rows.entity_layouts import Name
+from holon_actors.durable.rows import Name
 
 __all__ = ["Handled", "Outcome", "Turns"]
 

@@ -7,12 +7,10 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import TypeVar
 
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.entities.messages import MOVED, Reply
 from holon_actors.durable.entities.placement import Hosts
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.entity_layouts import Name
-from holon_actors.durable.rows.layouts import Lease
+from holon_actors.durable.rows import Lease, Name, keys
 
 __all__ = ["ClosingWaits", "Deadlines", "RemoteCalls"]
 

@@ -7,16 +7,17 @@ from heapq import heapify, heappop, heappush
 from math import floor
 
 from holon_actors.durable.entities.effects import Effects
-from holon_actors.durable.rows import entity_layouts, keys
-from holon_actors.durable.rows.entity_layouts import (
+from holon_actors.durable.rows import (
     DeadLetter,
     EntityHead,
     Name,
     Reminder,
     Stored,
     Submitted,
+    entity_layouts,
+    keys,
+    pack,
 )
-from holon_actors.durable.rows.layouts import pack
 from holon_actors.storage.store import ABSENT, Write
 
 __all__ = ["WriteBuffer"]

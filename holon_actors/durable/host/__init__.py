@@ -1,1 +1,9 @@
-"""The part of a `DurableEngine` that claims and runs jobs."""
+"""Runs the jobs that an engine has claimed: their code, steps, waits and writes."""
+
+from holon_actors.durable.host.checking import check_job
+from holon_actors.durable.host.job_runner import JobRunner
+from holon_actors.durable.host.preparation import prepare_steps
+from holon_actors.durable.host.report import Report
+from holon_actors.durable.host.time_slice import TimeSlice
+
+__all__ = ["JobRunner", "Report", "TimeSlice", "check_job", "prepare_steps"]

@@ -9,15 +9,11 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client.records import read_records
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import dump_error
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.replay.calls import Call
-from holon_actors.durable.replay.matching import Pause, Start
-from holon_actors.durable.replay.program import Finished, Program, pause_for
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, JobInput, Record
+from holon_actors.durable.client import read_records
+from holon_actors.durable.codec import dump_error, values
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import Call, Finished, Pause, Program, Start, pause_for
+from holon_actors.durable.rows import Head, JobInput, Record, keys
 from holon_actors.flows import Flow, FlowInputError, active_probe
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.runtime import Engine

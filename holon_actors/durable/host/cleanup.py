@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import unpack
+from holon_actors.durable.client import Unreadable
+from holon_actors.durable.connection import Idle, StoreConnection
+from holon_actors.durable.rows import keys, unpack
 from holon_actors.storage.store import Write
 
 __all__ = ["delete_expired"]

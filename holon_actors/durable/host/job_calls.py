@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.durable.rows.layouts import Head, Record
+from holon_actors.durable.rows import Head, Record
 from holon_actors.runtime.trace import Span
 
 if TYPE_CHECKING:

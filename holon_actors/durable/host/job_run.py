@@ -13,21 +13,15 @@ from typing import Any, Literal, Protocol
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.records import read_records
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import dump_error
+from holon_actors.durable.client import NewJob, read_records
+from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.host.job_calls import count_job
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
-from holon_actors.durable.replay.calls import Call, Permit
-from holon_actors.durable.replay.matching import Pause, Start
-from holon_actors.durable.replay.program import Finished, Program, pause_for
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import Head, JobInput, Outcome, Record
+from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, Start, pause_for
+from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Record, keys
 from holon_actors.flows import Flow
 from holon_actors.jobs import JobStatus
 from holon_actors.runtime.errors import ExecutionCancelled

@@ -9,18 +9,17 @@ from contextvars import Context
 from functools import partial
 from typing import TypeVar
 
-from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.claiming.next_jobs import NextJobs
-from holon_actors.durable.claiming.polling import Poller
-from holon_actors.durable.claiming.takeover import Takeover
-from holon_actors.durable.claiming.timers import Timers
-from holon_actors.durable.claiming.unknown_children import UnknownChildren
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.unreadable import Unreadable
-from holon_actors.durable.connection.background_tasks import BackgroundTasks
-from holon_actors.durable.connection.periodic_tasks import PeriodicTask
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.claiming import (
+    Capacity,
+    Leases,
+    NextJobs,
+    Poller,
+    Takeover,
+    Timers,
+    UnknownChildren,
+)
+from holon_actors.durable.client import NewJob, Unreadable
+from holon_actors.durable.connection import POLL_S, BackgroundTasks, PeriodicTask, StoreConnection
 from holon_actors.durable.host.changed_jobs import ChangedJobs
 from holon_actors.durable.host.cleanup import delete_expired
 from holon_actors.durable.host.job_run import JobRun
@@ -28,9 +27,8 @@ from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import Head, Outcome
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import Head, JobRows, Outcome
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from holon_actors.durable.codec.stored_errors import dump_error, error_text
-from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.replay.calls import Call
-from holon_actors.durable.replay.matching import Replay
-from holon_actors.durable.rows.job_rows import JobRows
-from holon_actors.durable.rows.layouts import Head, Record
+from holon_actors.durable.codec import dump_error, error_text
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import Call, Replay
+from holon_actors.durable.rows import Head, JobRows, Record
 
 __all__ = [
     "RECORDS_MAX",

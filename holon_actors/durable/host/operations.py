@@ -11,19 +11,14 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client.new_jobs import ID_MAX, NewJob, child_job
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.stored_errors import load_error
+from holon_actors.durable.client import ID_MAX, NewJob, child_job
+from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StepRun
 from holon_actors.durable.host.waits import WaitResult, Waits
-from holon_actors.durable.replay.calls import Call
-from holon_actors.durable.replay.matching import Pause
-from holon_actors.durable.replay.program import pause_for
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.job_rows import child_nonce
-from holon_actors.durable.rows.layouts import Event, Outcome, Record
+from holon_actors.durable.replay import Call, Pause, pause_for
+from holon_actors.durable.rows import Event, Outcome, Record, child_nonce, keys
 from holon_actors.flows import Flow, FlowTimeout
 from holon_actors.flows.requirements import stages_of
 from holon_actors.jobs import JobCancelled

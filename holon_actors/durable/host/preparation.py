@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from holon_actors.durable.replay.registry import flows_named_in
+from holon_actors.durable.replay import flows_named_in
 from holon_actors.flows import Flow
 from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.requirements import labels_of

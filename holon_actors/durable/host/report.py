@@ -5,11 +5,9 @@ from __future__ import annotations
 import logging
 from collections import Counter
 
-from holon_actors.durable.codec.stored_errors import load_error
-from holon_actors.durable.replay.calls import Step
-from holon_actors.durable.replay.matching import Pause
-from holon_actors.durable.replay.program import Finished
-from holon_actors.durable.rows.layouts import Event, Head, Outcome
+from holon_actors.durable.codec import load_error
+from holon_actors.durable.replay import Finished, Pause, Step
+from holon_actors.durable.rows import Event, Head, Outcome
 from holon_actors.errors import Rejected
 
 __all__ = ["Report"]

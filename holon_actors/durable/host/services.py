@@ -5,14 +5,12 @@ from __future__ import annotations
 from contextvars import Context
 from dataclasses import dataclass
 
-from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.connection.background_tasks import BackgroundTasks
-from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.claiming import Capacity, Leases
+from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.replay.registry import Registry
+from holon_actors.durable.replay import Registry
 
 __all__ = ["JobServices"]
 

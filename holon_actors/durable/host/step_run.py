@@ -12,15 +12,13 @@ from typing import Any, Protocol, TypeVar
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.claiming.limits import Release
+from holon_actors.durable.claiming import Release
 from holon_actors.durable.codec import values
 from holon_actors.durable.host.interruptions import is_interruption
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.replay.calls import Call, Limit, Permit, Step
-from holon_actors.durable.replay.matching import Pause
-from holon_actors.durable.replay.program import pause_for
-from holon_actors.durable.rows.layouts import Head, Record
+from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
+from holon_actors.durable.rows import Head, Record
 from holon_actors.flows import active_probe
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.running import StepInfo, current_step

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from holon_actors.actors.system import is_simulated
-from holon_actors.durable.claiming.limits import Limits, Slots
-from holon_actors.durable.connection.background_tasks import BackgroundTasks
-from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.claiming import Limits, Slots
+from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.host.thread_limits import ThreadLimit
-from holon_actors.durable.replay.calls import Step
+from holon_actors.durable.replay import Step
 from holon_actors.runtime import Engine
 
 __all__ = ["StepSlots"]

@@ -15,8 +15,7 @@ import time
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
-from holon_actors.durable.connection.background_tasks import BackgroundTasks
-from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import Execution
 

@@ -11,9 +11,8 @@ from collections.abc import Sequence
 from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
-from holon_actors.durable.replay.calls import Call
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Event, Head, Outcome
+from holon_actors.durable.replay import Call
+from holon_actors.durable.rows import Event, Head, Outcome, keys
 from holon_actors.storage.store import Range, Snapshot
 
 __all__ = ["WaitResult", "Waits"]

@@ -1,1 +1,23 @@
 """Runs the code of a job against its records. No I/O, and no clock."""
+
+from holon_actors.durable.replay.calls import Call, Limit, Permit, Step
+from holon_actors.durable.replay.compiling import compiled
+from holon_actors.durable.replay.matching import Pause, Replay, Start
+from holon_actors.durable.replay.program import Finished, Program, pause_for
+from holon_actors.durable.replay.registry import Registry, flows_named_in
+
+__all__ = [
+    "Call",
+    "Finished",
+    "Limit",
+    "Pause",
+    "Permit",
+    "Program",
+    "Registry",
+    "Replay",
+    "Start",
+    "Step",
+    "compiled",
+    "flows_named_in",
+    "pause_for",
+]

@@ -8,7 +8,7 @@ from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_actors.durable.rows.layouts import Kind, Record
+from holon_actors.durable.rows import Kind, Record
 from holon_actors.flows import Flow
 
 if TYPE_CHECKING:

@@ -7,8 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.digests import value_digest
+from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.replay.calls import Attempts, Place, Watch, current_place
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok

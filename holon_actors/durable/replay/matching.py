@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.sleeps import AddedSleeps, past_removed_sleeps
-from holon_actors.durable.rows.layouts import Record
+from holon_actors.durable.rows import Record
 
 __all__ = ["Decision", "Pause", "Replay", "Start"]
 

@@ -9,14 +9,12 @@ from typing import Any, NamedTuple, NoReturn
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.digests import input_digest
-from holon_actors.durable.codec.stored_errors import load_error
+from holon_actors.durable.codec import input_digest, load_error, values
 from holon_actors.durable.replay.calls import Call, Key, Permit, Place, current_place
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.replay.job_loop import JobLoop, Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
-from holon_actors.durable.rows.layouts import Head, JobInput, Kind, Record
+from holon_actors.durable.rows import Head, JobInput, Kind, Record
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
 from holon_actors.flows import Flow, active_probe

@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from holon_actors.durable.codec import values
-from holon_actors.durable.codec.code_names import names_in
+from holon_actors.durable.codec import names_in, values
 from holon_actors.durable.replay.compiling import compiled
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head
-from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.rows import Head, Peers, keys
 from holon_actors.flows import Flow
 from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.requirements import labels_of, stages_of

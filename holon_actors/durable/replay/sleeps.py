@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.replay.calls import Call
-from holon_actors.durable.rows.layouts import Record
+from holon_actors.durable.rows import Record
 
 __all__ = ["AddedSleeps", "past_removed_sleeps"]
 

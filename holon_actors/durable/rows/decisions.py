@@ -10,7 +10,7 @@ from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
 
-__all__ = ["check_resume", "prepare_resume", "wake"]
+__all__ = ["check_resume", "needs_force", "prepare_resume", "wake"]
 
 _CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
 
@@ -53,20 +53,31 @@ def check_resume(head: Head, records: Sequence[Record], *, force: bool) -> None:
         return
     advice = "resume it with force to run"
     if unknown := _unknown(cause, records):
-        raise ConfigError(
+        raise _only_with_force(
             f"job {head.id!r}: step {unknown[0].name!r} has idempotent=False and may have taken"
             f" effect; {advice} it again"
         )
     if children := _cancelled_children(head, cause, records):
-        raise ConfigError(
+        raise _only_with_force(
             f"job {head.id!r}: child {children[0].name!r} was cancelled, and may have run steps"
             f" with idempotent=False; {advice} it again from its start"
         )
     if later := [each.name for each in _later(cause, records) if each.has_effects]:
-        raise ConfigError(
+        raise _only_with_force(
             f"job {head.id!r}: step {later[0]!r} ran after the failure, and may have undone"
             f" earlier steps; {advice} the job anyway"
         )
+
+
+def _only_with_force(message: str) -> ConfigError:
+    error = ConfigError(message)
+    vars(error)["needs_force"] = True
+    return error
+
+
+def needs_force(error: ConfigError) -> bool:
+    """Return whether the `resume` that has raised an error would succeed with `force`."""
+    return bool(vars(error).get("needs_force"))
 
 
 def prepare_resume(job: JobRows, records: Sequence[Record], now: float, *, force: bool) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from hashlib import blake2b
 
-from holon_actors.durable.codec.stored_errors import dump_error, error_text
+from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
 from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from itertools import islice, takewhile
 
-from holon_actors.durable.rows.schedule_times import SECOND, Times
+from holon_actors.durable.rows import SECOND, Times
 
 __all__ = ["BATCH", "Plan", "plan"]
 

@@ -10,8 +10,8 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSimError
 
-from holon_actors.durable.client.new_jobs import ID_MAX
-from holon_actors.durable.rows.schedule_times import Times, moment_of, time_of
+from holon_actors.durable.client import ID_MAX
+from holon_actors.durable.rows import Times, moment_of, time_of
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody

@@ -14,24 +14,23 @@ from contextvars import Context
 from dataclasses import astuple, replace
 from functools import partial
 
-from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.client.new_jobs import NewJob, new_job
-from holon_actors.durable.connection.idling import Idle
-from holon_actors.durable.connection.periodic_tasks import PeriodicTask
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
-from holon_actors.durable.host.report import Report
-from holon_actors.durable.replay.registry import Registry
-from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head
-from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import (
+from holon_actors.durable.claiming import Capacity, Leases
+from holon_actors.durable.client import NewJob, new_job
+from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
+from holon_actors.durable.host import Report
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import (
     SCHEDULING,
+    SECOND,
+    Head,
+    Peers,
     ScheduleRow,
     declared_by,
+    job_id_of,
+    keys,
     schedule_key,
+    time_of,
 )
-from holon_actors.durable.rows.schedule_times import SECOND, job_id_of, time_of
 from holon_actors.durable.schedules.planning import BATCH, Plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.errors import ConfigError

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context, copy_context
 
-from holon_actors.durable.connection.idling import Idle, is_renewal, renewed_lease, wake_times
+from holon_actors.durable.connection import Idle, is_renewal, renewed_lease, wake_times
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Write
 from holon_actors.testing._loop.life import NODE, UP, Life

@@ -7,10 +7,8 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from holon_actors.durable.admin import dead_letters, entity_queries
-from holon_actors.durable.admin.job_views import COUNT_MAX, json_text
-from holon_actors.durable.admin.plain_values import Plain
-from holon_actors.durable.connection.store_connection import StoreConnection
+from holon_actors.durable.admin import COUNT_MAX, Plain, dead_letters, entity_queries, json_text
+from holon_actors.durable.client import StoreConnection
 
 __all__ = ["entities", "entity", "letters", "types"]
 

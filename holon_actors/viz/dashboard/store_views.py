@@ -15,13 +15,16 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.admin import job_views
-from holon_actors.durable.admin.dead_letters import replay_dead_letters
-from holon_actors.durable.admin.job_search import Search, find_jobs
-from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
-from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.new_jobs import check_id
-from holon_actors.durable.codec import values
+from holon_actors.durable.admin import (
+    FILTERS,
+    Search,
+    Window,
+    find_jobs,
+    job_views,
+    read_timeline,
+    replay_dead_letters,
+)
+from holon_actors.durable.client import JobStore, check_id, needs_force
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Store, StoreFailure
@@ -203,8 +206,7 @@ async def _resume(jobs: JobStore, job_id: str, *, force: bool) -> Data:
     try:
         await jobs.resume(job_id, force=force)
     except ConfigError as error:
-        reason = str(error).removeprefix(f"job {job_id!r}")
-        if force or "; resume it with force" not in reason:
+        if not needs_force(error):
             raise
         return {"error": str(error), "needs_force": True}
     return {"message": "The job is resumed."}
@@ -218,6 +220,6 @@ async def _send_event(jobs: JobStore, job_id: str, name: str, text: str, key: An
         value = json.loads(text) if text.strip() else None
     except (ValueError, RecursionError) as error:
         raise ValueError(f"the value is not valid JSON: {error}") from None
-    if not await jobs.send_event(job_id, name, values.dump(value, any_class=True), key):
+    if not await jobs.send_event(job_id, name, value, key):
         raise ValueError(f"job {job_id!r} has finished, and takes no events")
     return {"message": "The event is sent."}
