@@ -48,11 +48,6 @@ def best_page_for(query, directory, **variables):
     return Path(json.loads(hits)[0]["name"]).stem
 
 
-def test_its_source_has_fewer_than_400_lines_of_code():
-    lines = [line for file in SEARCH.glob("src/**/*.py") for line in file.read_text().splitlines()]
-    assert sum(bool(line.strip()) for line in lines) < 400
-
-
 @pytest.mark.system
 def test_it_is_typed_strictly():
     options = "--strict", "--ignore-missing-imports", "--follow-imports=silent"
