@@ -21,6 +21,7 @@ from holon_actors.integrations import redis
 
 ROOT = Path(__file__).parents[1]
 SOURCES = sorted((ROOT / "holon_actors").rglob("*.py"))
+TRANSPORTS = sorted((ROOT / "transports").rglob("*.py"))
 
 # Names that programs import from the top of the package.
 TOP_LEVEL = (
@@ -224,12 +225,26 @@ def test_functions_fit_on_a_screen(modules) -> None:
 
 
 def test_files_have_at_most_600_lines() -> None:
-    transports = sorted((ROOT / "transports").rglob("*.py"))
     lengths = {
         str(path.relative_to(ROOT)): len(path.read_text().splitlines())
-        for path in (*SOURCES, *transports)
+        for path in (*SOURCES, *TRANSPORTS)
     }
     assert {path: n for path, n in lengths.items() if n > 600} == {}
+
+
+def _is_unpacked_literal(node: ast.AST) -> bool:
+    return isinstance(node, ast.Starred) and isinstance(node.value, ast.Tuple | ast.List | ast.Set)
+
+
+def test_no_literal_is_unpacked_to_keep_several_items_on_a_line() -> None:
+    """Write the items of `*(a, b)` one per line, and the fields of a record with keywords."""
+    found = [
+        f"{path.relative_to(ROOT)}:{node.lineno}"
+        for path in (*SOURCES, *TRANSPORTS)
+        for node in ast.walk(ast.parse(path.read_text()))
+        if _is_unpacked_literal(node)
+    ]
+    assert found == []
 
 
 def test_every_module_says_what_it_is_for(modules) -> None:

@@ -66,8 +66,14 @@ class IsolationResolver:
     """The placement of each flow that one engine has run."""
 
     __slots__ = (
-        *("_blocking_stages", "_clock", "_default", "_engine", "has_threads", "_hops"),
-        *("_reported", "_resolved"),
+        "_blocking_stages",
+        "_clock",
+        "_default",
+        "_engine",
+        "_hops",
+        "_reported",
+        "_resolved",
+        "has_threads",
     )
 
     def __init__(

@@ -69,8 +69,14 @@ class Planner(Generic[J]):
     """The queue and the leases of one engine."""
 
     __slots__ = (
-        *("_bucket", "_completion_rate", "_queue_size", "_slice_limit"),
-        *("gates", "leases", "paused", "queue"),
+        "_bucket",
+        "_completion_rate",
+        "_queue_size",
+        "_slice_limit",
+        "gates",
+        "leases",
+        "paused",
+        "queue",
     )
 
     def __init__(

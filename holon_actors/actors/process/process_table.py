@@ -23,11 +23,24 @@ __all__ = ["ProcessTable"]
 # What the actors in processes may call of their system.
 _CALLS: Final = frozenset(
     {
-        *("spawn", "spawn_pool", "spawn_remote", "lookup", "snapshot", "statistics"),
-        *("connect", "shutdown"),
-        *("groups.join", "groups.leave", "groups.members", "groups.names"),
-        *("groups.subscribe", "groups.unsubscribe"),
-        *("cluster.members", "cluster.join", "cluster.leave", "cluster.down"),
+        "spawn",
+        "spawn_pool",
+        "spawn_remote",
+        "lookup",
+        "snapshot",
+        "statistics",
+        "connect",
+        "shutdown",
+        "groups.join",
+        "groups.leave",
+        "groups.members",
+        "groups.names",
+        "groups.subscribe",
+        "groups.unsubscribe",
+        "cluster.members",
+        "cluster.join",
+        "cluster.leave",
+        "cluster.down",
     }
 )
 

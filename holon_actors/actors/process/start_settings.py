@@ -21,8 +21,14 @@ _UIDS_BITS = 24
 _STARTS_BITS = 24
 # What an actor may read of its system. Keys stay in the system's process.
 _OF_SYSTEM = (
-    *("bind", "advertise", "insecure", "links", "heartbeat"),
-    *("ask_timeout", "slow_handler", "max_actors"),
+    "bind",
+    "advertise",
+    "insecure",
+    "links",
+    "heartbeat",
+    "ask_timeout",
+    "slow_handler",
+    "max_actors",
 )
 
 

@@ -35,8 +35,12 @@ CONNECTIONS_MAX = 2**31  # each call in flight has one, and a pool that is full 
 ROLE_CHECK_S = 1.0
 # Options that a connection to one node does not take.
 _OF_CLUSTER = {
-    *("require_full_coverage", "dynamic_startup_nodes", "reinitialize_steps"),
-    *("read_from_replicas", "load_balancing_strategy", "topology_refresh_min_interval"),
+    "require_full_coverage",
+    "dynamic_startup_nodes",
+    "reinitialize_steps",
+    "read_from_replicas",
+    "load_balancing_strategy",
+    "topology_refresh_min_interval",
     "connection_error_retry_attempts",
 }
 

@@ -16,8 +16,14 @@ __all__ = ["RedisUrl", "parse"]
 
 _DEFAULT_PORTS = {"": 6379, "cluster": 6379, "sentinel": 26379}
 _FLAGS = (
-    *("ssl", "ssl_check_hostname", "socket_keepalive", "retry_on_timeout"),
-    *("require_full_coverage", "dynamic_startup_nodes", "read_from_replicas", "decode_responses"),
+    "ssl",
+    "ssl_check_hostname",
+    "socket_keepalive",
+    "retry_on_timeout",
+    "require_full_coverage",
+    "dynamic_startup_nodes",
+    "read_from_replicas",
+    "decode_responses",
 )
 _FALSE, _TRUE = ("0", "f", "false", "n", "no", "off"), ("1", "t", "true", "y", "yes", "on")
 _NUMBERS = (
@@ -29,8 +35,14 @@ _NUMBERS = (
 _FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 # Their values are Python objects, or Holon's retries take their place.
 _NOT_IN_URLS = (
-    *("retry", "retry_on_error", "cluster_error_retry_attempts", "connection_class"),
-    *("credential_provider", "parser_class", "address_remap", "startup_nodes"),
+    "retry",
+    "retry_on_error",
+    "cluster_error_retry_attempts",
+    "connection_class",
+    "credential_provider",
+    "parser_class",
+    "address_remap",
+    "startup_nodes",
 )
 
 _logger = logging.getLogger("holon_actors")

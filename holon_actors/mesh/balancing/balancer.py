@@ -56,8 +56,21 @@ class Balancer:
     # A router may have thousands of balancers. What a choice takes is mostly the time in which the
     # memory brings what it looks at, so that is little.
     __slots__ = (
-        *("_all", "_began", "_choose", "_compare_at", "_due", "_due_at", "_members", "_numbers"),
-        *("_pool", "_pools", "_resting", "_rings", "_rng", "_settings", "_usual_s"),
+        "_all",
+        "_began",
+        "_choose",
+        "_compare_at",
+        "_due",
+        "_due_at",
+        "_members",
+        "_numbers",
+        "_pool",
+        "_pools",
+        "_resting",
+        "_rings",
+        "_rng",
+        "_settings",
+        "_usual_s",
     )
 
     def __init__(

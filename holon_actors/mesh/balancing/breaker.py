@@ -37,7 +37,14 @@ class Breaker:
     """
 
     __slots__ = (
-        *("_rests", "_settings", "failures", "is_alive", "reason", "since", "state", "until"),
+        "_rests",
+        "_settings",
+        "failures",
+        "is_alive",
+        "reason",
+        "since",
+        "state",
+        "until",
     )
 
     def __init__(self, settings: BalancerSettings) -> None:

@@ -21,8 +21,20 @@ class Member:
     """An endpoint with its load and its breaker."""
 
     __slots__ = (
-        *("breaker", "calls", "ejections", "endpoint", "failed", "in_flight", "latency", "place"),
-        *("pool", "removed", "since", "slowness", "warm_at", "weight"),
+        "breaker",
+        "calls",
+        "ejections",
+        "endpoint",
+        "failed",
+        "in_flight",
+        "latency",
+        "place",
+        "pool",
+        "removed",
+        "since",
+        "slowness",
+        "warm_at",
+        "weight",
     )
 
     def __init__(

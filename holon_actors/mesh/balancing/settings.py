@@ -45,6 +45,13 @@ class BalancerSettings:
 
 
 _POSITIVE = (
-    *("failures_max", "rest", "refusal_rest", "refusal_cost", "latency_window"),
-    *("eject_interval", "eject_calls_min", "eject_endpoints_min", "eject_time"),
+    "failures_max",
+    "rest",
+    "refusal_rest",
+    "refusal_cost",
+    "latency_window",
+    "eject_interval",
+    "eject_calls_min",
+    "eject_endpoints_min",
+    "eject_time",
 )

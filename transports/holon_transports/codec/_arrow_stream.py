@@ -20,8 +20,14 @@ __all__ = ["check_stream"]
 # Arrow's canonical extension types, and those of pandas. Their parameters are JSON.
 _EXTENSIONS = frozenset(
     {
-        *("arrow.bool8", "arrow.fixed_shape_tensor", "arrow.json", "arrow.opaque", "arrow.uuid"),
-        *("arrow.variable_shape_tensor", "pandas.interval", "pandas.period"),
+        "arrow.bool8",
+        "arrow.fixed_shape_tensor",
+        "arrow.json",
+        "arrow.opaque",
+        "arrow.uuid",
+        "arrow.variable_shape_tensor",
+        "pandas.interval",
+        "pandas.period",
     }
 )
 _EXTENSION_KEY = "ARROW:extension:name"

@@ -25,12 +25,24 @@ from holon_transports.codec.adapters import adapter, imported
 __all__ = ["ADAPTERS", "check_columns"]
 
 _INDEXES = (
-    *(pd.Index, pd.CategoricalIndex, pd.DatetimeIndex),
-    *(pd.IntervalIndex, pd.PeriodIndex, pd.TimedeltaIndex),
+    pd.Index,
+    pd.CategoricalIndex,
+    pd.DatetimeIndex,
+    pd.IntervalIndex,
+    pd.PeriodIndex,
+    pd.TimedeltaIndex,
 )
 _ARRAYS = (
-    *("ArrowExtensionArray", "ArrowStringArray", "BooleanArray", "Categorical", "DatetimeArray"),
-    *("FloatingArray", "IntegerArray", "IntervalArray", "PeriodArray", "StringArray"),
+    "ArrowExtensionArray",
+    "ArrowStringArray",
+    "BooleanArray",
+    "Categorical",
+    "DatetimeArray",
+    "FloatingArray",
+    "IntegerArray",
+    "IntervalArray",
+    "PeriodArray",
+    "StringArray",
     "TimedeltaArray",
 )
 

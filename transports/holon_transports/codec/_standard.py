@@ -25,14 +25,32 @@ __all__ = ["ADAPTERS"]
 _FACTORIES: dict[str, type] = {
     cls.__name__: cls
     for cls in (
-        *(bool, bytes, complex, dict, float, frozenset, int, list, set, str, tuple),
-        *(Counter, Decimal, Fraction, OrderedDict, deque),
+        bool,
+        bytes,
+        complex,
+        dict,
+        float,
+        frozenset,
+        int,
+        list,
+        set,
+        str,
+        tuple,
+        Counter,
+        Decimal,
+        Fraction,
+        OrderedDict,
+        deque,
     )
 }
 _PATHS = (pathlib.PurePosixPath, pathlib.PureWindowsPath, pathlib.PosixPath, pathlib.WindowsPath)
 _ADDRESSES = (
-    *(ipaddress.IPv4Address, ipaddress.IPv4Interface, ipaddress.IPv4Network),
-    *(ipaddress.IPv6Address, ipaddress.IPv6Interface, ipaddress.IPv6Network),
+    ipaddress.IPv4Address,
+    ipaddress.IPv4Interface,
+    ipaddress.IPv4Network,
+    ipaddress.IPv6Address,
+    ipaddress.IPv6Interface,
+    ipaddress.IPv6Network,
 )
 _ANY_NAME = "surrogatepass"  # the name of a file need not be valid Unicode
 

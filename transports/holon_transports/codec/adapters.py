@@ -35,8 +35,15 @@ _OUTCOMES = "holon_actors.flows.results"
 _OK = f"{_OUTCOMES}.Ok"  # earlier releases have sent it as a registered dataclass
 
 _STANDARD = (
-    *("array", "builtins", "collections", "datetime", "fractions"),
-    *("ipaddress", "pathlib", "types", "zoneinfo"),
+    "array",
+    "builtins",
+    "collections",
+    "datetime",
+    "fractions",
+    "ipaddress",
+    "pathlib",
+    "types",
+    "zoneinfo",
 )
 LIBRARIES = ("numpy", "pandas", "polars", "pyarrow", "pydantic")
 
