@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import fields, is_dataclass
+from dataclasses import is_dataclass
+from datetime import date, datetime, timedelta
+from decimal import Decimal
 from enum import Enum
 from typing import Any
+from uuid import UUID
 
 from holon_actors.flows.results import Err, Ok
+from holon_actors.typed_values.json_walker import fields_of, json_walker
 
 __all__ = ["without_classes"]
+
+# Frequent classes that every caller has. They skip the slower checks.
+_STANDARD = frozenset({date, datetime, timedelta, Decimal, UUID})
 
 
 def without_classes(value: Any) -> Any:
@@ -19,23 +26,31 @@ def without_classes(value: Any) -> Any:
     `Ok` and `Err` stay, as every caller has them. Any other value stays too: if it cannot be
     serialized, sending it raises an error that names it.
     """
-    if value is None or isinstance(value, type):
+    return _walk(value)
+
+
+def _convert_other(value: Any) -> Any:
+    kind = type(value)
+    if kind in _STANDARD or kind is Err or isinstance(value, type):
         return value
-    if type(value) is Ok:
-        return Ok(without_classes(value.value))
-    if type(value) is Err:
-        return value
+    if kind is Ok:
+        return Ok(_walk(value.value))
     if isinstance(value, Enum):
-        return without_classes(value.value)
+        return _walk(value.value)
     if isinstance(value, Mapping):
-        return {without_classes(key): without_classes(item) for key, item in value.items()}
+        return dict(value.items())
     if isinstance(value, (list, tuple, deque)):
-        return [without_classes(item) for item in value]
+        return list(value)
     if is_dataclass(value):
-        return {f.name: without_classes(getattr(value, f.name)) for f in fields(value)}
+        return fields_of(value)
     if callable(getattr(value, "model_dump", None)):
-        return without_classes(value.model_dump())
+        return _walk(value.model_dump())
     if isinstance(value, (set, frozenset)):
-        items = [without_classes(item) for item in value]
+        items = [_walk(item) for item in value]
         return items if any(isinstance(item, (dict, list)) for item in items) else set(items)
     return value
+
+
+_walk = json_walker(
+    convert_other=_convert_other, convert_key=without_classes, keep_nan=True, keep_bytes=True
+)

@@ -12,17 +12,21 @@ import msgpack
 from holon_transports import CodecError, codec
 
 from holon_actors.errors import ResultNotJson
+from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.served_values import with_bytes
 
 __all__ = ["dumps", "loads"]
 
 _ALL_TEXTS = "surrogatepass"
 
+# As `with_bytes`, but with all floats of plain lists and dicts: gRPC has NaN and the infinities.
+_walk = json_walker(convert_other=with_bytes, convert_key=None, keep_nan=True, keep_bytes=True)
+
 
 def dumps(value: Any) -> bytes:
     """Return a list as bytes. Raises the errors of `codec.dumps` if it has no JSON form."""
     try:
-        value = _with_floats(value)
+        value = _walk(value)
     except (ResultNotJson, RecursionError):
         return codec.dumps(value)  # descriptions of errors may have an `Address`, which it knows
     try:
@@ -38,15 +42,3 @@ def loads(data: bytes) -> Any:
     """Return the list that `dumps` was given, in its JSON form."""
     value = codec.loads(data)
     return msgpack.unpackb(value, unicode_errors=_ALL_TEXTS) if type(value) is bytes else value
-
-
-def _with_floats(value: Any) -> Any:
-    """Return `with_bytes(value)`, but with all floats of plain lists and dicts: gRPC has them."""
-    kind = type(value)
-    if kind is float or kind is str or kind is int:
-        return value
-    if kind is list:
-        return [_with_floats(each) for each in value]
-    if kind is dict and all(type(key) is str for key in value):
-        return {key: _with_floats(each) for key, each in value.items()}
-    return with_bytes(value)

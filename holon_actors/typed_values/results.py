@@ -12,14 +12,14 @@ from __future__ import annotations
 import json
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import fields, is_dataclass
+from dataclasses import is_dataclass
 from functools import cached_property, lru_cache
 from types import UnionType
 from typing import Any, Optional, Union, get_args, get_origin
 
-from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.json_walker import fields_of, json_walker
 from holon_actors.typed_values.result_checks import direct_check
 from holon_actors.typed_values.result_fitting import MISFIT, ResultFitting
 from holon_actors.typed_values.result_rules import ResultRules
@@ -27,6 +27,7 @@ from holon_actors.typed_values.served_values import (
     json_key,
     marked,
     served_json,
+    walk_served,
     with_escapes,
     without_marked,
 )
@@ -171,45 +172,52 @@ def _untyped_json(value: Any) -> bytes:
 
 def _untyped_text(value: Any) -> Any:
     """Return JSON values, with marked text for bytes."""
-    return value if type(value) in _SCALARS else _untyped(value, as_text=True)
+    return value if type(value) in _SCALARS else walk_served(_walk_marking_bytes, value)
 
 
-def _untyped(value: Any, *, as_text: bool = False) -> Any:
-    def walk(value: Any) -> Any:
-        if type(value) in _SCALARS:
-            return value
-        if isinstance(value, list | tuple):
-            return [walk(each) for each in value]
-        if isinstance(value, dict):
-            return {json_key(key): walk(each) for key, each in value.items()}
-        if type(value) is bytes:
-            return marked(value) if as_text else value
-        simpler = _simpler(value)
-        return simpler if isinstance(simpler, str) else walk(simpler)
+def _untyped(value: Any) -> Any:
+    """Return JSON values, with bytes, NaN and infinities as they are."""
+    return walk_served(_walk_keeping_bytes, value)
 
-    try:
-        return walk(value)
-    except RecursionError:
-        raise ResultNotJson("$", "nested too deeply, or contains itself") from None
-    except ResultNotJson:
-        plain(value)  # it raises the same with the whole path
-        raise
+
+def _convert_other(value: Any) -> Any:
+    return dict(value.items()) if isinstance(value, dict) else _simpler(value)
+
+
+def _convert_marking_bytes(value: Any) -> Any:
+    simpler = value if type(value) is bytes else _convert_other(value)
+    return marked(simpler) if type(simpler) is bytes else simpler
+
+
+_walk_keeping_bytes = json_walker(
+    convert_other=_convert_other,
+    convert_key=json_key,
+    keep_nan=True,
+    sequence_subclasses=True,
+    keep_bytes=True,
+)
+_walk_marking_bytes = json_walker(
+    convert_other=_convert_marking_bytes,
+    convert_key=json_key,
+    keep_nan=True,
+    sequence_subclasses=True,
+)
 
 
 def _simpler(value: Any) -> Any:
     """Return a value that JSON lacks as a list, a dict, bytes or a scalar. Its parts may remain."""
-    if isinstance(value, bytes | bytearray | memoryview):
+    if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value)
     cls: Any = type(value)
     if hasattr(cls, "__pydantic_serializer__") and _encoder_of(cls)._rules is not None:
         return _encoder_of(cls).values(value)
     if is_dataclass(cls):
-        return {each.name: getattr(value, each.name) for each in fields(cls)}
+        return fields_of(value)
     if isinstance(value, Mapping):
         return dict(value)
-    if isinstance(value, set | frozenset | deque):
+    if isinstance(value, (set, frozenset, deque)):
         return list(value) if isinstance(value, deque) else in_order(value)
-    return value.read() if isinstance(value, FileResponse) else plain(value)
+    return bytes(value.read()) if isinstance(value, FileResponse) else plain(value)
 
 
 _ENCODER = json.JSONEncoder(

@@ -8,12 +8,13 @@ from __future__ import annotations
 import base64
 import json
 import os
-from collections.abc import Mapping
-from dataclasses import fields, is_dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import is_dataclass
 from typing import Any
 
 from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.json_values import bytes_text
+from holon_actors.typed_values.json_walker import fields_of, json_walker
 from holon_actors.typed_values.to_json import plain
 
 __all__ = [
@@ -22,12 +23,12 @@ __all__ = [
     "model_values",
     "served_json",
     "served_plain",
+    "walk_served",
     "with_bytes",
     "with_escapes",
     "without_marked",
 ]
 
-_SCALARS = frozenset({str, int, bool, type(None)})
 # Stands in front of bytes until the JSON is written. No text of a user can be taken for it.
 _MARK = os.urandom(16).hex()
 _MARK_BYTES = _MARK.encode()
@@ -79,8 +80,13 @@ def served_plain(value: Any) -> Any:
 
 def with_bytes(value: Any) -> Any:
     """Return JSON values and bytes. Raises `ResultNotJson` that names the place."""
+    return walk_served(_walk, value)
+
+
+def walk_served(walk: Callable[[Any], Any], value: Any) -> Any:
+    """Return `walk(value)`. Raises `ResultNotJson` that names the place."""
     try:
-        return _with_bytes(value)
+        return walk(value)
     except RecursionError:
         raise ResultNotJson("$", "nested too deeply, or contains itself") from None
     except ResultNotJson:
@@ -88,25 +94,27 @@ def with_bytes(value: Any) -> Any:
         raise
 
 
-def _with_bytes(value: Any) -> Any:
-    if type(value) in _SCALARS:
-        return value
-    if isinstance(value, list | tuple):
-        return [_with_bytes(each) for each in value]
-    if isinstance(value, Mapping):
-        return {json_key(key): _with_bytes(each) for key, each in value.items()}
-    if isinstance(value, bytes | bytearray | memoryview):
-        return bytes(value)
-    if is_dataclass(value) and not isinstance(value, type):
-        return {each.name: _with_bytes(getattr(value, each.name)) for each in fields(value)}
-    if _is_model(value):
-        return _with_bytes(_with_aliases(value, value.model_dump(mode="json")))
-    return plain(value)
-
-
 def json_key(key: Any) -> Any:
     """Return the key of a dict as a string. Raises `ResultNotJson`."""
     return key if type(key) is str else next(iter(plain({key: None})))
+
+
+def _convert_other(value: Any) -> Any:
+    if isinstance(value, Mapping):
+        return dict(value.items())
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return bytes(value)
+    if is_dataclass(value) and not isinstance(value, type):
+        return fields_of(value)
+    if _is_model(value):
+        dumped = _with_aliases(value, value.model_dump(mode="json"))
+        return dumped if type(dumped) is dict else _walk(dumped)
+    return plain(value)
+
+
+_walk = json_walker(
+    convert_other=_convert_other, convert_key=json_key, keep_bytes=True, sequence_subclasses=True
+)
 
 
 def model_values(model: Any) -> Any:

@@ -8,10 +8,9 @@ null, bytes base64, and exceptions their text.
 from __future__ import annotations
 
 import json
-import math
 from collections import deque
 from collections.abc import Iterable, Mapping
-from dataclasses import fields, is_dataclass
+from dataclasses import is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -24,6 +23,7 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import bytes_text
+from holon_actors.typed_values.json_walker import NoJsonForm, fields_of, json_walker
 
 __all__ = ["ResultNotJson", "dump_json", "in_order", "plain"]
 
@@ -42,66 +42,58 @@ def plain(value: Any) -> Any:
     Raises ResultNotJson that names the place.
     """
     try:
-        return _plain(value, "$")
+        return _walk(value)
     except RecursionError:
         raise ResultNotJson("$", "nested too deeply, or contains itself") from None
+    except NoJsonForm as error:
+        raise ResultNotJson(f"${error.path}", error.reason) from None
 
 
-def _plain(value: Any, path: str) -> Any:
-    kind = type(value)
-    if value is None or kind is str or kind is int or kind is bool:
-        return value
-    if kind is float:
-        return value if math.isfinite(value) else None
-    if kind is dict:
-        return _object(value, path)
-    if kind is list or kind is tuple:
-        return _array(value, path)
-    return _rich(value, path)
-
-
-def _object(value: Mapping[Any, Any], path: str) -> dict[str, Any]:
-    return {_key(key, path): _plain(item, f"{path}.{key}") for key, item in value.items()}
-
-
-def _array(value: Iterable[Any], path: str) -> list[Any]:
-    return [_plain(item, f"{path}[{index}]") for index, item in enumerate(value)]
-
-
-def _key(key: Any, path: str) -> str:
+def _key(key: Any) -> str:
     if isinstance(key, str) and not isinstance(key, Enum):
         return str(key)
-    form = _plain(key, f"{path} key")
+    try:
+        form = _walk(key)
+    except NoJsonForm as error:
+        raise NoJsonForm(error.reason, f" key{error.path}") from None
     if isinstance(form, str):
         return form
     if form is None or isinstance(form, (bool, int, float)):
         return json.dumps(form)
-    raise ResultNotJson(path, f"a key of type {type(key).__name__} cannot be a JSON key")
+    raise NoJsonForm(f"a key of type {type(key).__name__} cannot be a JSON key")
 
 
-def _rich(value: Any, path: str) -> Any:
+def _rich(value: Any) -> Any:
     """Convert types that JSON does not have. Specific types come first: an enum may also be an
     int.
     """
     if isinstance(value, Enum):
-        return _plain(value.value, path)
+        return _instead(value.value)
     if is_dataclass(value) and not isinstance(value, type):
-        return _object({f.name: getattr(value, f.name) for f in fields(value)}, path)
+        return fields_of(value)
     if isinstance(value, Mapping):
-        return _object(value, path)
+        return dict(value.items())
     if isinstance(value, (str, bool, int, float)):
-        return _base(value, path)
+        return _base(value)
     if isinstance(value, (set, frozenset)):
-        return _array(in_order(value), path)
+        return in_order(value)
     if isinstance(value, (list, tuple, deque)):
-        return _array(value, path)
-    return _foreign(value, path)
+        return list(value)
+    return _foreign(value)
 
 
-def _base(value: str | float, path: str) -> Any:
+_walk = json_walker(convert_other=_rich, convert_key=_key)
+
+
+def _instead(value: Any) -> Any:
+    """Convert a value that represents another one. The walker continues in a dict or a list."""
+    return value if type(value) in (dict, list) else _walk(value)
+
+
+def _base(value: str | float) -> Any:
     """Convert an instance of a subclass by its built-in base class: numpy's float64 is a float."""
     base = next(kind for kind in (str, int, float) if isinstance(value, kind))
-    return _plain(base(value), path)
+    return _walk(base(value))
 
 
 def in_order(items: Iterable[Any]) -> list[Any]:
@@ -118,7 +110,7 @@ def _set_order(item: Any) -> tuple[str, Any]:
     return (type(item).__name__, repr(item))
 
 
-def _foreign(value: Any, path: str) -> Any:
+def _foreign(value: Any) -> Any:
     match value:
         case date() | time():
             return value.isoformat()
@@ -134,18 +126,25 @@ def _foreign(value: Any, path: str) -> Any:
             return f"{type(value).__name__}: {value}"
         case FileResponse():
             return bytes_text(value.read())
-    return _by_method(value, path)
+    return _by_method(value)
 
 
-def _by_method(value: Any, path: str) -> Any:
+def _by_method(value: Any) -> Any:
     """Convert models, URLs of pydantic, tables and arrays, which have methods for this."""
     if not isinstance(value, type):
-        if (table := labelled(value, path)) is not None:
-            return _plain(table, path)
+        if (table := _table(value)) is not None:
+            return _instead(table)
         if callable(getattr(value, "model_dump", None)):
-            return _plain(value.model_dump(mode="json"), path)
+            return _instead(value.model_dump(mode="json"))
         if callable(getattr(value, "unicode_string", None)):
             return str(value)
         if callable(getattr(value, "tolist", None)):
-            return _plain(value.tolist(), path)
-    raise ResultNotJson(path, f"{type(value).__name__} cannot be serialized as JSON")
+            return _instead(value.tolist())
+    raise NoJsonForm(f"{type(value).__name__} cannot be serialized as JSON")
+
+
+def _table(value: Any) -> Any:
+    try:
+        return labelled(value, "$")
+    except ResultNotJson as error:
+        raise NoJsonForm(error.reason) from None
