@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from holon_actors.errors import ConfigError
-from holon_actors.typed_values.setting_checks import check_finite_seconds, invalid_setting, require
+from holon_actors.typed_values.setting_checks import check_finite_seconds, require
 from holon_actors.typed_values.units import parse_duration
 
 __all__ = ["Duration", "seconds_of"]
@@ -21,14 +20,10 @@ def seconds_of(setting: str, duration: Duration, *, zero: bool = False) -> float
     if not isinstance(duration, str | timedelta):
         check_finite_seconds(setting, duration, zero=zero)
         return duration
-    seconds = _parsed(setting, duration) if isinstance(duration, str) else duration.total_seconds()
+    if isinstance(duration, str):
+        seconds = parse_duration(duration, setting)
+    else:
+        seconds = duration.total_seconds()
     bound = "of at least 0" if zero else "above 0"
     require(setting, duration, seconds >= 0 if zero else seconds > 0, f"a duration {bound}")
     return seconds
-
-
-def _parsed(setting: str, text: str) -> float:
-    try:
-        return parse_duration(text)
-    except ConfigError as error:
-        raise invalid_setting(setting, text, str(error).rpartition(": expected ")[2]) from None

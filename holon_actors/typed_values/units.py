@@ -13,6 +13,7 @@ import math
 import re
 
 from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import invalid_setting
 
 __all__ = ["parse_duration", "parse_size"]
 
@@ -130,4 +131,4 @@ def _refused(text: str, what: str, expected: str) -> ConfigError:
         hint = "; a colon is ambiguous (h:mm or m:ss)"
     elif expected is _TIMES and re.match(r"\s*P\d", text, re.IGNORECASE):
         hint = "; hours, minutes and seconds follow a T, and months have no fixed length"
-    return ConfigError(f"{what}={text!r}: expected {expected}{hint}")
+    return invalid_setting(what, text, expected + hint)
