@@ -19,14 +19,19 @@ class FlowInputError(HolonError, TypeError, ValueError):
 
     Attributes: `flow` (its name), `parameter` (its name, or None if the input as a whole is wrong)
     and `reason`. If several parameters are invalid, `others` has the errors of the rest.
+    `kind` is "missing" if the input has named values but none for `parameter`, else "invalid".
     """
 
+    kind = "invalid"  # also for an error from a release without `kind`
     by_validate = False  # raised by `flows.validate`, whose reason is meant for the caller
     others: tuple[FlowInputError, ...] = ()  # of further parameters
 
-    def __init__(self, flow: str, parameter: str | None, reason: str) -> None:
+    def __init__(
+        self, flow: str, parameter: str | None, reason: str, *, kind: str = "invalid"
+    ) -> None:
         self.flow = flow
         self.parameter = parameter
+        self.kind = kind
         self.reason = reason
         where = f", parameter {parameter!r}" if parameter else ""
         super().__init__(f"flow {flow!r}{where}: {reason}")

@@ -30,7 +30,7 @@ from holon_actors.typed_values.field_defaults import with_real_defaults
 
 Shape = Literal["none", "one", "many"]
 
-MISSING = "missing from the input"
+_MISSING = "missing from the input"
 _SPREAD = "a list is unpacked into the parameters; to pass one list, wrap it in another: [[...]]"
 
 
@@ -226,7 +226,7 @@ def _bind_keywords(name: str, parameters: Parameters, values: Mapping[Any, Any])
             raise FlowInputError(name, key, f"no such parameter; valid parameters: {wanted}")
     missing = _missing(parameters, values)
     if missing:
-        error, *others = (FlowInputError(name, each, MISSING) for each in missing)
+        error, *others = (FlowInputError(name, each, _MISSING, kind="missing") for each in missing)
         error.others = tuple(others)
         raise error
     return _place(name, parameters, values)

@@ -19,7 +19,6 @@ from holon_actors.flows.combinators.failure import InvalidInput, ResultBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import (
-    MISSING,
     CallArguments,
     NamedInput,
     Parameters,
@@ -142,7 +141,9 @@ def _each(check: Check) -> Check:
                 fitting.append(check(item))  # noqa: PERF401  the handler needs the number
         except FlowInputError as error:
             reason = f"{error.reason}, in item {len(fitting)} of the input"
-            raise FlowInputError(error.flow, error.parameter, reason) from error.__cause__
+            raise FlowInputError(
+                error.flow, error.parameter, reason, kind=error.kind
+            ) from error.__cause__
         return fitting
 
     return coerce
@@ -208,7 +209,7 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
             try:
                 bound = bind_input(name, parameters, value)
             except FlowInputError as error:
-                if error.reason == MISSING:
+                if error.kind == "missing":
                     error.others += errors_in(value.items())
                 raise
             args, kwargs = bound.args, bound.kwargs

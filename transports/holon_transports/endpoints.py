@@ -108,6 +108,7 @@ def check_protected(text: str, endpoint: Endpoint, *, protected: bool) -> None:
             text,
             "an endpoint beyond this machine needs keys (`holon keygen`, then "
             "security=Curve(...)), or insecure=True",
+            kind="unprotected",
         )
 
 

@@ -65,10 +65,17 @@ class EndpointInUse(TransportError, OSError):
 
 @wire_named("holon_transports.errors.EndpointRefused")
 class EndpointRefused(TransportError, PermissionError):
-    """The security settings forbid `endpoint`; `reason` says what would allow it."""
+    """Using `endpoint` is not allowed; `reason` says what would allow it.
 
-    def __init__(self, endpoint: str, reason: str) -> None:
+    `kind` is "unprotected" if the endpoint is beyond this machine and has no keys, else
+    "forbidden", as for a port that needs a privilege.
+    """
+
+    kind = "forbidden"  # also for an error from a release without `kind`
+
+    def __init__(self, endpoint: str, reason: str, *, kind: str = "forbidden") -> None:
         super().__init__(f"endpoint {endpoint!r}: {reason}")
+        self.kind = kind
         self.endpoint = endpoint
         self.reason = reason
 

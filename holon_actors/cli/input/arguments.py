@@ -23,7 +23,7 @@ from holon_actors.cli.formats import Document, Format, parse_text, too_large
 from holon_actors.cli.input.documents import is_file, looks_like_file, read_file, read_stdin
 from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import Flow, FlowInputError, coerce_input
-from holon_actors.flows.inputs import MISSING, parameters_of
+from holon_actors.flows.inputs import parameters_of
 from holon_actors.flows.json_input import FittedInput, InputTypes
 
 __all__ = ["FlowInput", "data_of", "inline_document"]
@@ -228,7 +228,7 @@ def data_of(source: str | None, limit: int, form: Format | None) -> Any:
 def _refused_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:
     """Yield each value that the types of a flow have refused, with each name that leads to it."""
     for each in (error, *error.others):
-        if each.reason.startswith(MISSING):
+        if each.kind == "missing":
             yield _ABSENT, each.parameter
         for detail in getattr(each.__cause__, "errors", list)():
             given = _ABSENT if detail["type"].startswith("missing") else detail["input"]

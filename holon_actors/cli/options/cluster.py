@@ -241,7 +241,7 @@ def naming_key_options() -> Iterator[None]:
     try:
         yield
     except EndpointRefused as error:
-        if "insecure" not in error.reason:
+        if error.kind != "unprotected":
             raise  # a port that needs a privilege
         text = "an endpoint other than loopback requires --security and --authorized, or --insecure"
         raise click.UsageError(f"{error.endpoint}: {text}") from error

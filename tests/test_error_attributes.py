@@ -1,0 +1,40 @@
+"""The attributes and classes of errors that code decides by, so that messages can be reworded."""
+
+from __future__ import annotations
+
+import click
+import pytest
+from holon_transports import EndpointRefused
+
+from holon_actors import FlowInputError, flow, flows
+from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.cli.options.cluster import naming_key_options
+from holon_actors.flows.schema import coerce_input
+
+
+@flow
+def add(a: int, b: int) -> int:
+    return a + b
+
+
+@pytest.mark.parametrize(
+    ("target", "value", "kind"),
+    [
+        (add, {"a": 1}, "missing"),
+        (add, {"a": 1, "b": "x"}, "invalid"),
+        (flows.map(add), [{"a": 1}], "missing"),
+    ],
+)
+def test_an_input_error_has_a_kind_also_on_another_node(target, value, kind) -> None:
+    with pytest.raises(FlowInputError) as raised:
+        coerce_input(target, value)
+    assert raised.value.kind == kind
+    assert rebuild(describe(raised.value)).kind == kind
+
+
+def test_the_options_for_keys_are_suggested_by_the_kind_of_the_error() -> None:
+    endpoint = "tcp://127.0.0.1:1"
+    with pytest.raises(click.UsageError, match="--security"), naming_key_options():
+        raise EndpointRefused(endpoint, "any wording", kind="unprotected")
+    with pytest.raises(EndpointRefused), naming_key_options():
+        raise EndpointRefused(endpoint, "insecure")
