@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
+from enum import Enum
+
 import click
 import pytest
-from holon_transports import EndpointRefused
+from holon_transports import CodecError, EndpointRefused
+from holon_transports.codec.registry import REGISTRY
+from holon_transports.codec.stored import Extensions, decode, encode
+from holon_transports.errors import UnknownEnumMember
 
 from holon_actors import FlowInputError, flow, flows
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.cli.options.cluster import naming_key_options
 from holon_actors.flows.schema import coerce_input
+
+
+class Shade(Enum):
+    DARK = 1
 
 
 @flow
@@ -38,3 +47,12 @@ def test_the_options_for_keys_are_suggested_by_the_kind_of_the_error() -> None:
         raise EndpointRefused(endpoint, "any wording", kind="unprotected")
     with pytest.raises(EndpointRefused), naming_key_options():
         raise EndpointRefused(endpoint, "insecure")
+
+
+def test_a_removed_member_of_an_enum_has_its_own_error_that_is_sent_as_a_codec_error() -> None:
+    REGISTRY.add_hinted(Shade)
+    data = encode(Shade.DARK, Extensions(), 1000).replace(b"DARK", b"GONE")
+    with pytest.raises(UnknownEnumMember) as raised:
+        decode(data, Extensions())
+    assert describe(raised.value)[:2] == describe(CodecError(""))[:2]
+    assert rebuild(describe(raised.value)).reason == raised.value.reason

@@ -13,6 +13,7 @@ __all__ = [
     "KeyFileError",
     "TransportClosed",
     "TransportError",
+    "UnknownEnumMember",
 ]
 
 
@@ -38,6 +39,13 @@ class CodecError(HolonError, ValueError):
         self.reason = reason
         self.message = message
         self.field = field
+
+
+@wire_named("holon.UnknownEnumMember")
+class UnknownEnumMember(CodecError):
+    """A stored value is a member that its enum no longer has."""
+
+    __holon_sent_as__ = CodecError  # the class that nodes of all releases know
 
 
 @wire_named("holon_transports.errors.InvalidEndpoint")

@@ -86,9 +86,9 @@ def register_error(cls: E) -> E:
 
 def describe(error: BaseException) -> list[Any]:
     """Return an exception as a value for the wire: name, type, text, args, attributes and
-    traceback.
+    traceback. A class with `__holon_sent_as__` is sent as that base class, which older nodes know.
     """
-    cls = type(error)
+    cls = vars(type(error)).get("__holon_sent_as__", type(error))
     name = _wire_name(cls)
     args = [_plain(arg) for arg in _args_of(error)[:_FACTS_MAX]] if name is not None else []
     facts = {k: _plain(v) for k, v in vars(error).items() if _is_fact(k, v)} if name else {}

@@ -22,7 +22,7 @@ from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._lowering import LOWERERS
 from holon_transports.codec._models import is_model
 from holon_transports.codec._plain import is_plain
-from holon_transports.errors import CodecError
+from holon_transports.errors import CodecError, UnknownEnumMember
 
 __all__ = ["KINDS", "NOTES", "Record", "record_of", "without_class"]
 
@@ -250,7 +250,9 @@ class _Enum(Record):
         if type(value) is not int or issubclass(self.cls, enum.Flag):
             with suppress(ValueError):
                 return self.cls(value)
-        raise CodecError(f"it has no member {name or value!r}", message=self.cls.__qualname__)
+        raise UnknownEnumMember(
+            f"it has no member {name or value!r}", message=self.cls.__qualname__
+        )
 
 
 KINDS = frozenset(each.kind for each in (_NamedTuple, _Dataclass, _Model, _Enum))
