@@ -23,7 +23,13 @@ from redis.backoff import FullJitterBackoff, NoBackoff
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.redis.appending import AppendingPipeline
-from holon_actors.integrations.redis.failures import OUTAGES, classified, name_command, refusal
+from holon_actors.integrations.redis.failures import (
+    OUTAGES,
+    classified,
+    name_command,
+    note_denied,
+    refusal,
+)
 from holon_actors.integrations.redis.sentinel import PrimaryWatcher
 from holon_actors.integrations.redis.urls import RedisUrl
 
@@ -252,7 +258,9 @@ def _of_discovery(error: exceptions.RedisClusterException) -> Exception:
         return exceptions.AuthenticationError(str(cause))
     response = cause and cause.__context__
     if isinstance(response, exceptions.NoPermissionError):
-        return exceptions.NoPermissionError(f"for CLUSTER SLOTS: {response}")
+        denied = exceptions.NoPermissionError(str(response))
+        note_denied(denied, "CLUSTER SLOTS")
+        return denied
     if "Cluster mode is not enabled" in str(error) and not isinstance(response, OUTAGES):
         return ConfigError("the server of a redis+cluster:// URL is not in a cluster: use redis://")
     return exceptions.ConnectionError(refusal(error) or str(error))

@@ -8,7 +8,9 @@ from typing import Any
 
 from redis import exceptions
 
-__all__ = ["OUTAGES", "classified", "name_command", "refusal"]
+__all__ = ["OUTAGES", "classified", "name_command", "note_denied", "refusal", "response_of"]
+
+_RESPONSE = "_holon_response"  # in an error whose message names the command: the original message
 
 
 class TemporaryError(exceptions.ResponseError):
@@ -65,8 +67,19 @@ def name_command(error: exceptions.NoPermissionError, command: Sequence[Any]) ->
         keys = [] if name == "SCRIPT LOAD" else arguments[:1]
     names = [key.decode(errors="replace") if isinstance(key, bytes) else str(key) for key in keys]
     on = f" on {', '.join(names)}" if names else ""
-    if not str(error).startswith("for "):  # a cluster client runs commands inside of commands
-        error.args = (f"for {name}{on}: {error}",)
+    note_denied(error, f"{name}{on}")
+
+
+def note_denied(error: exceptions.NoPermissionError, what: str) -> None:
+    """Put what was denied into the message, once: a cluster client nests commands."""
+    if _RESPONSE not in vars(error):
+        vars(error)[_RESPONSE] = str(error)
+        error.args = (f"for {what}: {error}",)
+
+
+def response_of(error: exceptions.NoPermissionError) -> str:
+    """Return the message as Redis has sent it."""
+    return str(vars(error).get(_RESPONSE, error))
 
 
 def refusal(error: BaseException) -> str | None:
@@ -76,7 +89,7 @@ def refusal(error: BaseException) -> str | None:
         if isinstance(cause, exceptions.AuthenticationError):
             return f"Redis rejected the login: {cause}"
         if isinstance(cause, exceptions.NoPermissionError):
-            separator = " " if str(cause).startswith("for ") else ": "
+            separator = " " if _RESPONSE in vars(cause) else ": "
             return f"Redis denied permission{separator}{cause}"
         cause = cause.__cause__
     return None

@@ -16,12 +16,14 @@ def refusal(error: Exception, command: str, key: str) -> BrokerRefused:
     """Return the error for a response of Redis, which becomes its cause."""
     from redis import exceptions  # noqa: PLC0415  # an extra, which is there
 
+    from holon_actors.integrations.redis.failures import response_of  # noqa: PLC0415  # needs it
+
     verb, text = "rejected", str(error)
     if isinstance(error, exceptions.OutOfMemoryError):
         verb = "is full and rejected"
     elif isinstance(error, exceptions.NoPermissionError):
         verb = "denied permission for"
-        text = text.partition(": ")[2] if text.startswith("for ") else text
+        text = response_of(error)
     refused = BrokerRefused(f"Redis {verb} {command} on {key}: {text}")
     refused.__cause__ = error
     return refused
