@@ -194,11 +194,10 @@ class IsolationResolver:
         if stage not in self._blocking_stages and len(self._blocking_stages) < _REMEMBERED:
             self._blocking_stages.add(stage)
             _log.warning(
-                "stage %r of flow %r blocked the event loop for %.3f s; give the stage"
-                ' isolation="thread" or isolation="process"',
-                stage,
-                flow,
-                seconds,
+                "stage %(stage)r of flow %(blocking_flow)r blocked the event loop for"
+                ' %(seconds).3f s; give the stage isolation="thread" or isolation="process"',
+                # The name `blocking_flow` is read for `SystemLogLine.blocking_flow`.
+                {"stage": stage, "blocking_flow": flow, "seconds": seconds},
             )
 
 

@@ -97,6 +97,26 @@ def _line(number: int, record: logging.LogRecord) -> SystemLogLine:
         text += "\n" + "".join(traceback.format_exception(*record.exc_info)).rstrip()
     elif record.exc_text:
         text += "\n" + record.exc_text
-    # File names may have surrogates, with which no page of lines could be sent.
-    text = text[:_TEXT_MAX].encode(errors="backslashreplace").decode()
-    return SystemLogLine(number, record.created, record.levelname or "", record.name or "", text)
+    return SystemLogLine(
+        number=number,
+        at=record.created,
+        level=record.levelname or "",
+        logger=record.name or "",
+        text=_encodable(text),
+        blocking_flow=_blocking_flow(record),
+    )
+
+
+def _blocking_flow(record: logging.LogRecord) -> str | None:
+    """Return the argument `blocking_flow` of one of Holon's warnings. It cannot be passed in
+    `extra`, which `logging` adds only after the record was made.
+    """
+    if type(record.args) is not dict or not str(record.name).startswith("holon_actors"):
+        return None
+    name = record.args.get("blocking_flow")
+    return _encodable(name) if isinstance(name, str) else None
+
+
+def _encodable(text: str) -> str:
+    """Escape surrogates, which file names may have: no page of lines could be sent with them."""
+    return text[:_TEXT_MAX].encode(errors="backslashreplace").decode()

@@ -93,13 +93,16 @@ class GetSystemLog:
 
 @message(name="holon.admin.LogLine")
 class SystemLogLine:
-    """A line of the log. `at` is in seconds since 1970."""
+    """A line of the log. `at` is in seconds since 1970. `blocking_flow` is the name of a flow if
+    the line warns that this flow has blocked the event loop.
+    """
 
     number: int
     at: float
     level: str
     logger: str
     text: str
+    blocking_flow: str | None = None
 
 
 @message(name="holon.admin.LogPage")

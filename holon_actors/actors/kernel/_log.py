@@ -127,9 +127,9 @@ class KernelLog:
         """Log an inline flow that has blocked the event loop, after it has returned."""
         if self._admit("blocking handlers", logging.WARNING):
             _logger.warning(
-                'flow %r blocked the event loop for %.3f s; use isolation="thread" or "process"',
-                name,
-                seconds,
+                "flow %(blocking_flow)r blocked the event loop for %(seconds).3f s; "
+                'use isolation="thread" or "process"',
+                {"blocking_flow": name, "seconds": seconds},  # for `SystemLogLine.blocking_flow`
             )
 
     def stuck(self, path: str, message_type: str, seconds: float, where: str) -> None:

@@ -33,6 +33,12 @@ def test_lines_have_the_text_and_the_traceback(tail: LogTail) -> None:
     assert tail.page(first.number).lines == [second]
 
 
+def test_only_holons_warning_names_a_blocking_flow(tail: LogTail) -> None:
+    logging.getLogger("holon_actors").warning("%(blocking_flow)s", {"blocking_flow": "hog"})
+    LOGGER.warning("%(blocking_flow)s", {"blocking_flow": "hog"})
+    assert [line.blocking_flow for line in tail.page(0).lines] == ["hog", None]
+
+
 def test_a_message_that_does_not_fit_its_arguments_is_kept_as_it_is(tail: LogTail) -> None:
     LOGGER.debug("not made")
     logging.getLogRecordFactory()("shop", 30, "", 0, "%d left", ("many",), None)

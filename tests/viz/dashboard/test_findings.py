@@ -135,6 +135,21 @@ CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
             "warn 1 dead letter to /user/b recently",
         ],
     ),
+    "a blocking flow": (
+        {
+            "rows": [],
+            "log": [
+                {"at": 990, "text": "any wording", "blocking_flow": "hog"},
+                {
+                    "at": 990,
+                    "text": "flow 'a' blocked the event loop for 1 s",
+                    "blocking_flow": None,
+                },
+                {"at": 100, "text": "long ago", "blocking_flow": "old"},
+            ],
+        },
+        ["warn Flow hog blocked the event loop recently"],
+    ),
     "a full engine": (
         {"rows": [], "parts": {"flows": [{"found": FULL}]}},
         ["warn Engine orders is full: 9 flows waiting"],

@@ -8,8 +8,6 @@ export const WAITING_S = 5; // the oldest unread message
 const SHOWN_MAX = 3; // of each kind; the others are one line
 const RECENT_S = 300;
 const EXECUTOR = /\/enginesupervisor~[^/]*\/executor-\d+$/; // runs the async flows of an engine
-// An engine's warning in the log. A flow that starts without an executor causes no event.
-const BLOCKING_FLOW = /^(?:stage .* of )?flow ['"](.*)['"] blocked the event loop for /;
 
 // Each finding has `level` ("bad" or "warn"), `title`, `text` and perhaps the `path` of an actor.
 export function findings({ actors, parts, trouble, events, log = [], now }) {
@@ -101,11 +99,11 @@ function gathered(found, level, what, describe) {
   return lines;
 }
 
+// From the engine's warnings in the log: a flow that starts without an executor causes no event.
 function ofBlockingFlows(log, now) {
   const latest = new Map();
-  for (const { at, logger, text } of log) {
-    const found = logger.startsWith("holon_actors") && BLOCKING_FLOW.exec(text);
-    if (found && now - at < RECENT_S) latest.set(found[1], text);
+  for (const { at, blocking_flow: flow, text } of log) {
+    if (flow && now - at < RECENT_S) latest.set(flow, text);
   }
   return [...latest].slice(-SHOWN_MAX).map(([flow, text]) => ({
     level: "warn",
@@ -138,7 +136,7 @@ function ofEvents(events, now, isFlowNamed) {
     path,
   }));
   if (ofFlow && !isFlowNamed) {
-    const text = `It ${ofFlow[1].text.replace(/ handling .*/, "")}. Look at the slowest calls.`;
+    const text = "Look at the slowest calls to find out which.";
     const title = "A flow blocked the event loop recently";
     blocking.unshift({ level: "warn", title, text, href: "#/flows" });
   }
