@@ -1,7 +1,7 @@
 """Actors on threads, for handlers that block.
 
-The thread and its inbox are those of a Pykka `ThreadingActor`, which is not in Pykka's registry, as
-programs may stop all actors there. Mailbox, lifecycle and all decisions
+The thread and its inbox are those of a Pykka `ThreadingActor`, which is removed from Pykka's
+registry at once, as programs may stop all actors there. Mailbox, lifecycle and all decisions
 stay with the cell on the event loop. The cell sends work to the thread: a batch of messages, or a
 hook. The thread takes each message from the cell's mailbox when it is ready for it, so that
 messages it has not begun are still unread when the actor is stopped.
@@ -71,9 +71,11 @@ class Threads:
 
     def start(self, path: str) -> Any:
         """Start a thread for the actor at `path`."""
-        worker = _Worker(path, self)
-        worker._start_actor_loop()  # what `_Worker.start` does, without the registry
-        return worker.actor_ref
+        try:
+            return _Worker.start(path, self)
+        finally:  # Pykka also registers an actor whose thread cannot start
+            for ref in pykka.ActorRegistry.get_by_class(_Worker):
+                pykka.ActorRegistry.unregister(ref)
 
     def _began(self, thread: threading.Thread, path: str) -> None:
         self._alive[thread] = path

@@ -54,6 +54,7 @@ async def test_pykka_s_registry_does_not_reach_our_threads(system: ActorSystem) 
 
     ref = system.spawn(Echo, dispatcher="thread")
     assert await ref.ask(Ping()) == "pong"
+    assert pykka.ActorRegistry.get_all() == []
     pykka.ActorRegistry.broadcast("anything")
     pykka.ActorRegistry.stop_all()
     assert await ref.ask(Ping()) == "pong"
