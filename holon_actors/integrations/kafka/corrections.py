@@ -1,15 +1,20 @@
 """Corrects two faults of aiokafka that would stop a partition for good. Neither has a setting, so
 the corrections hold for all clients of the process.
+
+Only this module uses private names of aiokafka. `tests/private_names/test_aiokafka.py` checks them.
 """
 
 from __future__ import annotations
 
+import logging
 from functools import cache
 from typing import Any
 
 __all__ = ["INVALID_RECORD", "correct_aiokafka"]
 
 INVALID_RECORD = 87  # Kafka's error code for a record that a topic does not accept
+
+_logger = logging.getLogger("holon_actors")
 
 
 @cache
@@ -39,6 +44,11 @@ def _skip_empty_control_batches() -> None:
 
     original = getattr(PartitionRecords, "_contains_abort_marker", None)
     if original is None:
+        _logger.warning(
+            "this version of aiokafka has no PartitionRecords._contains_abort_marker, so Holon"
+            " cannot correct it: a consumer may stop at a compacted transaction; upgrade Holon, or"
+            " install an earlier aiokafka"
+        )
         return
 
     def contains_abort_marker(records: Any, batch: Any) -> bool:
