@@ -12,6 +12,8 @@ from threading import Lock
 import ray
 from ray.util.client import ray as ray_client
 
+from holon_actors.distributed.backends.ray_private import client_address
+
 __all__ = ["acquire", "check_connected", "is_client", "release"]
 
 
@@ -36,8 +38,8 @@ def acquire(user: object, place: str) -> None:
                 _forget_broken_client()
             ray.init(address=place if place == "auto" else f"ray://{place}")
             _shared.opened = _identity()
-        elif place not in ("auto", _client_address()):
-            present = f"ray://{_client_address()}" if is_client() else "a Ray cluster directly"
+        elif place not in ("auto", client_address()):
+            present = f"ray://{client_address()}" if is_client() else "a Ray cluster directly"
             raise ConnectionError(
                 f"this program is already connected to {present}, and Ray has one connection for"
                 " each process; pass 'ray://auto' to use that one"
@@ -72,10 +74,6 @@ def is_client() -> bool:
 def _forget_broken_client() -> None:
     if ray_client.get_context().client_worker is not None:
         ray_client.disconnect()
-
-
-def _client_address() -> str | None:
-    return getattr(ray_client.get_context().client_worker, "_conn_str", None)
 
 
 def _identity() -> object:

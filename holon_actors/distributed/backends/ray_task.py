@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import Any
 
 import ray
-from ray.experimental import internal_kv
 
 from holon_actors.distributed.backends.batch_task import run_batch
 from holon_actors.distributed.backends.cluster import Outcome, Status
+from holon_actors.distributed.backends.ray_private import kv_delete, kv_get, kv_list, kv_put
 from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
 
@@ -71,7 +71,7 @@ class _RayTask:
     def _watch(self, status: Status) -> bool:
         if status != self._posted:
             self._posted = status
-            internal_kv._internal_kv_put(self._key, pickle.dumps(status), namespace=_NAMESPACE)
+            kv_put(self._key, pickle.dumps(status), namespace=_NAMESPACE)
         if status.is_waiting and (nested := list(IN_FLIGHT.values())):
             ray.wait(nested, timeout=_BLOCK_S)  # meanwhile Ray lets other tasks use this CPU
         return self._key not in self._cancelled
@@ -80,8 +80,8 @@ class _RayTask:
 def read_statuses(prefix: str) -> dict[str, Status]:
     """Return the statuses that running tasks have posted, by their keys."""
     found = {}
-    for key in internal_kv._internal_kv_list(prefix, namespace=_NAMESPACE):
-        status = internal_kv._internal_kv_get(key, namespace=_NAMESPACE)
+    for key in kv_list(prefix, namespace=_NAMESPACE):
+        status = kv_get(key, namespace=_NAMESPACE)
         if status:
             found[key.decode()] = pickle.loads(status)  # noqa: S301  # as all of Ray
     return found
@@ -89,4 +89,4 @@ def read_statuses(prefix: str) -> dict[str, Status]:
 
 def drop_status(key: str) -> None:
     """Remove the status of a task."""
-    internal_kv._internal_kv_del(key, namespace=_NAMESPACE)
+    kv_delete(key, namespace=_NAMESPACE)
