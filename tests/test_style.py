@@ -7,6 +7,7 @@ import compileall
 import importlib
 import inspect
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -245,6 +246,12 @@ def test_no_literal_is_unpacked_to_keep_several_items_on_a_line() -> None:
         if _is_unpacked_literal(node)
     ]
     assert found == []
+
+
+def test_private_functions_of_asyncio_are_imported_from_one_module() -> None:
+    private = re.compile(r"\basyncio(\.\w+)*\._[a-z]|from asyncio\S* import .*\b_[a-z]")
+    found = [str(path.relative_to(ROOT)) for path in SOURCES if private.search(path.read_text())]
+    assert found == ["holon_actors/util/asyncio_private.py"]
 
 
 def test_every_module_says_what_it_is_for(modules) -> None:

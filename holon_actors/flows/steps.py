@@ -18,6 +18,7 @@ from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_execution
+from holon_actors.util.asyncio_private import running_loop
 
 __all__ = ["step", "step_flow"]
 
@@ -122,7 +123,7 @@ def _name_of(fn: object) -> str:
 
 def _is_simulated() -> bool:
     """Return whether the running loop is that of a simulation, which has no threads."""
-    return type(asyncio._get_running_loop()).__module__.startswith("holon_actors.testing.")
+    return type(running_loop()).__module__.startswith("holon_actors.testing.")
 
 
 @dataclass(frozen=True, eq=False)
@@ -140,7 +141,7 @@ class _PlainBody(FunctionBody):
 
         def run(*args: Any, **kwargs: Any) -> Any:
             result = call(*args, **kwargs)
-            if not isawaitable(result) or asyncio._get_running_loop() is not None:
+            if not isawaitable(result) or running_loop() is not None:
                 return result
             execution = current_execution.get()
             if execution is None:  # in a worker process

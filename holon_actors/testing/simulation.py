@@ -13,7 +13,6 @@ task of `explore`.
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import random
 from collections.abc import Awaitable, Callable, Sequence
@@ -35,6 +34,7 @@ from holon_actors.testing.network import SimNetwork
 from holon_actors.testing.probes import Probe
 from holon_actors.testing.store import SimStore
 from holon_actors.testing.trace import Trace
+from holon_actors.util.asyncio_private import running_loop
 
 __all__ = ["Scenario", "Simulation", "Strategy"]
 
@@ -379,7 +379,7 @@ def refuse_running_loop() -> None:
     """Raise `ConfigError` if an event loop is running in this thread, as a simulation needs its
     own.
     """
-    if asyncio._get_running_loop() is not None:
+    if running_loop() is not None:
         raise ConfigError(
             "a simulation runs its own event loop: call it from synchronous code, not from a "
             "coroutine"

@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import sys
 import types
-from asyncio.tasks import _enter_task, _leave_task
 from collections.abc import Coroutine, Generator
 from contextvars import Context
 from typing import Any, Protocol, TypeVar
+
+from holon_actors.util.asyncio_private import enter_task, leave_task
 
 __all__ = [
     "BeginsFirst",
@@ -153,8 +154,8 @@ class SpareTasks:
             spare = _SpareTask(loop, self._context.copy())
         outer = asyncio.current_task(loop)
         if outer is not None:
-            _leave_task(loop, outer)
-        _enter_task(loop, spare.task)
+            leave_task(loop, outer)
+        enter_task(loop, spare.task)
         try:
             wanted = spare.context.run(work.send, None)
         except BaseException as ended:  # StopIteration, or the exception of `work`
@@ -164,9 +165,9 @@ class SpareTasks:
                 return None
             raise
         finally:
-            _leave_task(loop, spare.task)
+            leave_task(loop, spare.task)
             if outer is not None:
-                _enter_task(loop, outer)
+                enter_task(loop, outer)
         spare.take_over(work, wanted)
         return spare.task
 

@@ -19,11 +19,16 @@ from holon_actors.testing.errors import (
     UnhandledErrors,
     describe_context,
 )
+from holon_actors.util.asyncio_private import (
+    async_generators_of,
+    has_unretrieved_error,
+    silence_destruction,
+)
 
 if TYPE_CHECKING:
     from holon_actors.testing._loop.loop import SimLoop
 
-__all__ = ["finish", "has_unhandled_error", "is_dead"]
+__all__ = ["finish", "is_dead"]
 
 _LAST_CANCELS = 3
 
@@ -54,11 +59,6 @@ def is_dead(task: asyncio.Task[Any]) -> bool:
     return life is not None and life.state is CRASHED
 
 
-def has_unhandled_error(task: asyncio.Task[Any]) -> bool:
-    """Return True if the task has failed and nothing has retrieved its error."""
-    return bool(getattr(task, "_log_traceback", False))
-
-
 def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
     try:
         _wind_down(loop)
@@ -74,12 +74,12 @@ def _wind_down(loop: SimLoop) -> None:
     for _ in range(_LAST_CANCELS):  # cancelled tasks may start new ones
         _cancel(loop, loop.living_tasks())
     loop.stop_tracing()  # async generators end in an order that the program does not determine
-    generators = loop._asyncgens  # type: ignore[attr-defined]
+    generators = async_generators_of(loop)
     generators -= {each for each in generators if each.ag_running}  # those of crashed nodes
     loop.run_until_complete(loop.shutdown_asyncgens())
     failures = loop.take_failures()
     for task in loop.tasks:
-        if task.done() and has_unhandled_error(task):
+        if task.done() and has_unretrieved_error(task):
             message = f"the error of {task.get_name()} was never retrieved"
             failures.append({"message": message, "exception": task.exception(), "task": task})
     if failures:
@@ -101,7 +101,7 @@ def _close_unfinished(tasks: list[asyncio.Task[Any]]) -> None:
     """
     for task in tasks:
         if not task.done():
-            task._log_destroy_pending = False  # type: ignore[attr-defined]
+            silence_destruction(task)
             try:
                 _close(task.get_coro())
             except BaseException:  # noqa: BLE001, S112  # the code has no node any more

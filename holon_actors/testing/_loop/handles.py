@@ -11,6 +11,7 @@ import types
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.util.asyncio_private import arguments_of, awaited_by, callback_of
 
 if TYPE_CHECKING:
     from holon_actors.testing._loop.life import Life
@@ -58,19 +59,19 @@ def owner(handle: asyncio.Handle) -> object | None:
     """Return the task, actor or other object that the callback belongs to, or None for a plain
     function.
     """
-    callback: Any = handle._callback  # type: ignore[attr-defined]
+    callback: Any = callback_of(handle)
     while isinstance(callback, functools.partial):
         callback = callback.func
     found = getattr(callback, "__self__", None)
     if isinstance(found, TurnGiver):
-        whose: object = handle._args[0]
+        whose: object = arguments_of(handle)[0]
         return whose
     return None if isinstance(found, types.ModuleType) else found
 
 
 def label(handle: asyncio.Handle) -> str:
     """Return the name of the callback in a trace."""
-    callback: Any = handle._callback  # type: ignore[attr-defined]
+    callback: Any = callback_of(handle)
     while isinstance(callback, functools.partial):
         callback = callback.func
     found = owner(handle)
@@ -104,7 +105,7 @@ def waiting_label(task: asyncio.Task[Any]) -> str:
         places.append(f"{frame.f_code.co_qualname} line {frame.f_lineno}")
         inner = getattr(frame_owner, "cr_await", None)
         frame_owner = inner or getattr(frame_owner, "gi_yieldfrom", None)
-    awaited = getattr(task, "_fut_waiter", None)
+    awaited = awaited_by(task)
     if isinstance(awaited, asyncio.Task):
         waits = task_label(awaited)
     else:

@@ -21,7 +21,7 @@ from collections.abc import Callable, Coroutine, Generator
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
 
-from holon_actors.testing._loop.ending import finish, has_unhandled_error, is_dead
+from holon_actors.testing._loop.ending import finish, is_dead
 from holon_actors.testing._loop.handles import (
     SimFuture,
     SimTask,
@@ -39,6 +39,12 @@ from holon_actors.testing.errors import (
     StepLimitReached,
     TimeLimitReached,
     UnhandledErrors,
+)
+from holon_actors.util.asyncio_private import (
+    callback_of,
+    context_of,
+    has_unretrieved_error,
+    run_handle,
 )
 
 if TYPE_CHECKING:
@@ -168,7 +174,7 @@ class SimLoop(VirtualTimeLoop):
         if self._trace is not None:
             kind = "timer" if isinstance(handle, asyncio.TimerHandle) else "run"
             self._trace.record(self._now_ns, kind, label(handle))
-        handle._run()
+        run_handle(handle)
         if self._must_fail:
             self._must_fail = False
             raise self._abort or self._unhandled()
@@ -214,7 +220,7 @@ class SimLoop(VirtualTimeLoop):
     def drop_turns(self) -> None:
         """Cancel the ready callbacks of actors."""
         for handle in self._ready:
-            if isinstance(getattr(handle._callback, "__self__", None), TurnGiver):  # type: ignore[attr-defined]
+            if isinstance(getattr(callback_of(handle), "__self__", None), TurnGiver):
                 handle.cancel()
 
     # Nodes
@@ -244,7 +250,7 @@ class SimLoop(VirtualTimeLoop):
         life.held.clear()
 
     def _held_back(self, handle: asyncio.Handle) -> bool:
-        life = handle._context.get(NODE)  # type: ignore[attr-defined]
+        life = context_of(handle).get(NODE)
         if life is None or life.state is UP:
             return False
         if life.state is PAUSED:
@@ -274,7 +280,7 @@ class SimLoop(VirtualTimeLoop):
         else:
             task = super().create_task(coro, name=name, context=context, **options)
         if len(self._tasks) >= self._tasks_kept:
-            self._tasks = [t for t in self._tasks if not t.done() or has_unhandled_error(t)]
+            self._tasks = [t for t in self._tasks if not t.done() or has_unretrieved_error(t)]
             self._tasks_kept = max(_ENDED_KEPT, 2 * len(self._tasks))
         self._tasks.append(task)
         return task

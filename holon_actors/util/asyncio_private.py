@@ -1,0 +1,76 @@
+"""The private names of asyncio that Holon needs for event loops and tasks of its own.
+
+Any version of Python may change them, so `tests/private_names/test_asyncio.py` checks each one.
+Other modules import them from here. The exception is the simulation's loop, which is a subclass of
+`BaseEventLoop`: that test also lists the members that it inherits and overrides.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextvars import Context
+from typing import Any
+
+__all__ = [
+    "arguments_of",
+    "async_generators_of",
+    "awaited_by",
+    "callback_of",
+    "context_of",
+    "enter_task",
+    "has_unretrieved_error",
+    "leave_task",
+    "loop_of",
+    "run_handle",
+    "running_loop",
+    "set_running_loop",
+    "silence_destruction",
+]
+
+# Aliases, not wrappers: these run for each message or callback.
+enter_task = asyncio._enter_task  # makes a task the current one of a loop
+leave_task = asyncio._leave_task
+running_loop = asyncio._get_running_loop  # returns None if no loop runs in this thread
+set_running_loop = asyncio._set_running_loop
+run_handle = asyncio.Handle._run  # calls the callback in its context
+
+
+def callback_of(handle: asyncio.Handle) -> Callable[..., Any]:
+    """Return the function that a handle calls."""
+    return handle._callback  # type: ignore[attr-defined, no-any-return]
+
+
+def arguments_of(handle: asyncio.Handle) -> tuple[Any, ...]:
+    """Return the arguments of a handle's callback."""
+    return tuple(handle._args)
+
+
+def context_of(handle: asyncio.Handle) -> Context:
+    """Return the context of a handle's callback. `Handle.get_context` needs Python 3.12."""
+    return handle._context  # type: ignore[attr-defined, no-any-return]
+
+
+def loop_of(awaited: object) -> asyncio.AbstractEventLoop | None:
+    """Return the loop of a future, or None for anything else that a coroutine has yielded."""
+    return getattr(awaited, "_loop", None)
+
+
+def awaited_by(task: asyncio.Task[Any]) -> asyncio.Future[Any] | None:
+    """Return the future that a task waits for, if any."""
+    return getattr(task, "_fut_waiter", None)
+
+
+def has_unretrieved_error(task: asyncio.Task[Any]) -> bool:
+    """Return whether the task has failed and nothing has retrieved its error."""
+    return bool(getattr(task, "_log_traceback", False))
+
+
+def silence_destruction(task: asyncio.Task[Any]) -> None:
+    """Keep asyncio from logging that an unfinished task is destroyed."""
+    task._log_destroy_pending = False  # type: ignore[attr-defined]
+
+
+def async_generators_of(loop: asyncio.BaseEventLoop) -> Any:
+    """Return the set of the async generators that `loop.shutdown_asyncgens` closes."""
+    return loop._asyncgens  # type: ignore[attr-defined]

@@ -1,0 +1,109 @@
+"""The private names of asyncio still exist, and do what Holon needs them for."""
+
+from __future__ import annotations
+
+import asyncio
+from contextvars import copy_context
+
+import pytest
+
+from holon_actors.util import asyncio_private as private
+
+# What the simulation's loop inherits or overrides, as a subclass of `BaseEventLoop`.
+LOOP_MEMBERS = (
+    "_check_closed",
+    "_closed",
+    "_debug",
+    "_ready",
+    "_run_once",
+    "_stopping",
+    "_task_factory",
+    "_timer_handle_cancelled",
+)
+TIMER_MEMBERS = ("_cancelled", "_scheduled")
+
+
+@pytest.fixture
+def loop():
+    loop = asyncio.SelectorEventLoop()
+    yield loop
+    loop.close()
+
+
+def test_loops_and_timers_have_the_members_that_the_simulation_inherits(loop) -> None:
+    timer = loop.call_later(1, print)
+    assert [name for name in LOOP_MEMBERS if not hasattr(loop, name)] == []
+    assert [name for name in TIMER_MEMBERS if not hasattr(timer, name)] == []
+
+
+def test_a_handle_can_be_inspected_and_run(loop) -> None:
+    called, context = [], copy_context()
+    handle = asyncio.Handle(called.append, ("once",), loop, context)
+    assert private.callback_of(handle) == called.append
+    assert private.arguments_of(handle) == ("once",)
+    assert private.context_of(handle) is context
+    private.run_handle(handle)
+    assert called == ["once"]
+
+
+def test_the_running_loop_can_be_set(loop) -> None:
+    assert private.running_loop() is None
+    private.set_running_loop(loop)
+    try:
+        assert asyncio.get_running_loop() is private.running_loop() is loop
+    finally:
+        private.set_running_loop(None)
+
+
+async def test_the_current_task_can_be_left_and_entered() -> None:
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    private.leave_task(loop, task)
+    between = asyncio.current_task()
+    private.enter_task(loop, task)
+    assert (between, asyncio.current_task()) == (None, task)
+
+
+async def test_a_task_shows_what_it_awaits_and_whether_its_error_was_retrieved() -> None:
+    loop = asyncio.get_running_loop()
+    future, started = loop.create_future(), asyncio.Event()
+
+    async def wait() -> None:
+        started.set()
+        await future
+
+    task = loop.create_task(wait())
+    await started.wait()
+    assert private.awaited_by(task) is future
+    assert private.loop_of(future) is loop
+
+    future.set_exception(ValueError())
+    await asyncio.wait([task])
+    assert private.has_unretrieved_error(task)
+    task.exception()
+    assert not private.has_unretrieved_error(task)
+
+
+@pytest.mark.parametrize("is_silenced", [False, True])
+def test_a_silenced_task_is_destroyed_without_a_report(loop, is_silenced: bool) -> None:
+    reports = []
+    loop.set_exception_handler(lambda _, context: reports.append(context["message"]))
+    task = loop.create_task(asyncio.Event().wait())
+    task.get_coro().close()
+    if is_silenced:
+        private.silence_destruction(task)
+    loop.close()
+    del task
+    assert len(reports) == (0 if is_silenced else 1)
+
+
+def test_a_loop_lists_its_async_generators(loop) -> None:
+    async def numbers():
+        yield 1
+
+    async def check() -> None:
+        generator = numbers()
+        await anext(generator)
+        assert generator in private.async_generators_of(loop)
+        await generator.aclose()
+
+    loop.run_until_complete(check())
