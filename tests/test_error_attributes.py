@@ -11,10 +11,15 @@ from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.stored import Extensions, decode, encode
 from holon_transports.errors import UnknownEnumMember
 
-from holon_actors import FlowInputError, flow, flows
+from holon_actors import FlowInputError, HolonError, flow, flows
 from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.cli.cluster_client import failure_of
 from holon_actors.cli.options.cluster import naming_key_options
+from holon_actors.cli.output.reporting import report
+from holon_actors.cli.settings import Settings
+from holon_actors.distributed import PoisonTask
 from holon_actors.flows.schema import coerce_input
+from holon_actors.util.failed_task import FailedTask, set_failed_task
 
 
 class Shade(Enum):
@@ -56,3 +61,19 @@ def test_a_removed_member_of_an_enum_has_its_own_error_that_is_sent_as_a_codec_e
         decode(data, Extensions())
     assert describe(raised.value)[:2] == describe(CodecError(""))[:2]
     assert rebuild(describe(raised.value)).reason == raised.value.reason
+
+
+@pytest.mark.parametrize(
+    ("cls", "line"),
+    [
+        (ValueError, "flow 'add' failed at task 3 on worker w1: ValueError: no"),
+        (HolonError, "no (task 3 of flow 'add', on worker w1)"),
+        (PoisonTask, "no"),
+    ],
+)
+def test_a_failed_task_is_reported_whatever_notes_its_error_has(cls, line, capsys) -> None:
+    error = cls("no")
+    set_failed_task(error, FailedTask(3, "add", "w1"))
+    error.add_note("task 9 of flow 'other'")
+    report(failure_of("add", error), Settings())
+    assert capsys.readouterr().err == f"error: {line}\n"

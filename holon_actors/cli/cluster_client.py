@@ -21,6 +21,7 @@ from holon_actors.distributed.client.reducers import Reduce, known_by_name
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow
 from holon_actors.flows.keep_going import keep_going as with_failures
+from holon_actors.util.failed_task import failed_task_of
 
 __all__ = ["cluster_at", "failure_of", "reducer", "run_on"]
 
@@ -107,9 +108,8 @@ def failure_of(flow: str, error: Exception) -> HolonError:
     """Return the error to report for one that a job has ended with."""
     if isinstance(error, HolonError):
         return error
-    place = getattr(error, "__notes__", [""])[-1]
-    if not place.startswith("task "):
+    task = failed_task_of(error)
+    if task is None:
         return FlowFailed(flow, error, "")
-    task, _, rest = place.partition(" of flow ")
-    _, _, worker = rest.rpartition(", on worker ")
-    return FlowFailed(flow, error, f"{task} on worker {worker}" if worker else task)
+    worker = f" on worker {task.worker}" if task.worker else ""
+    return FlowFailed(flow, error, f"task {task.number}{worker}")

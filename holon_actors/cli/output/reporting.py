@@ -8,7 +8,6 @@ terminal.
 from __future__ import annotations
 
 import json
-import re
 import sys
 import traceback
 
@@ -18,11 +17,11 @@ from holon_actors.cli.errors import CommandMissing, FlowFailed, ItemsFailed
 from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
+from holon_actors.util.failed_task import failed_task_of
 
 __all__ = ["note", "printable", "report", "shortened", "visible"]
 
 MESSAGE_LIMIT = 2_000
-_TASK = re.compile(r"task \d+ of flow ")
 
 
 def report(error: BaseException, settings: Settings) -> int:
@@ -99,12 +98,13 @@ def _text_of(error: BaseException) -> str:
 
 
 def _place_of(error: HolonError) -> str:
-    """Return which task of a job has failed and on which worker, if a note says so and the message
-    does not.
-    """
-    place = getattr(error, "__notes__", [""])[-1]
-    is_news = _TASK.match(place) and place.partition(" of flow ")[0] not in str(error)
-    return f" ({place})" if is_news else ""
+    """Return which task of a job has failed and on which worker, unless the message has that."""
+    task = failed_task_of(error)
+    if task is None:
+        return ""
+    from holon_actors.distributed.errors import PoisonTask  # noqa: PLC0415  # not for --help
+
+    return "" if isinstance(error, PoisonTask) else f" ({task})"
 
 
 def _shorten(message: str) -> str:
