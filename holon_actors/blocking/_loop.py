@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self, TypeVar
@@ -21,6 +21,8 @@ T = TypeVar("T")
 
 # Seconds that the remaining tasks of user code have to end when the loop is closed.
 _LAST_GRACE_S = 0.2
+
+_END = object()
 
 
 @wire_named("holon_actors.blocking._loop.BlockedLoop")
@@ -105,6 +107,19 @@ class Loop:
             return function(*args, **kwargs)
 
         return self.run(calling())
+
+    def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+        """Yield the items of a generator that runs on the loop, and close it afterwards."""
+
+        async def next_item() -> Any:
+            return await anext(items, _END)
+
+        try:
+            while (item := self.run(next_item())) is not _END:
+                yield item
+        finally:
+            if not self.closed:
+                self.run(items.aclose())
 
     def close(self) -> None:
         """End the loop and its thread."""

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Generator
 from concurrent.futures import Future
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from holon_actors import runtime
 from holon_actors.blocking._loop import EndedByBlock, Loop
+from holon_actors.blocking.ref import ActorRef
 from holon_actors.flows import Flow, ResourceError
 
 __all__ = ["Engine", "Execution"]
 
 T = TypeVar("T")
+
+
+class _Callback(NamedTuple):
+    """A function for `add_done_callback`, and the one that the event loop calls for it."""
+
+    given: Callable[..., object]
+    added: Callable[..., object]
 
 
 class Execution(Generic[T]):
@@ -21,6 +30,7 @@ class Execution(Generic[T]):
     def __init__(self, loop: Loop, execution: runtime.Execution[T]) -> None:
         self._loop = loop
         self._execution = execution
+        self._callbacks: list[_Callback] = []
 
     @property
     def id(self) -> str:
@@ -48,6 +58,9 @@ class Execution(Generic[T]):
         keeps running.
         """
 
+        if self.done() and not self.cancelled():  # also in a callback, and after the shutdown
+            return self._execution.result()
+
         async def wait() -> T:
             async with asyncio.timeout(timeout):
                 return await asyncio.shield(self._execution)
@@ -57,6 +70,42 @@ class Execution(Generic[T]):
     def cancel(self) -> bool:
         """Cancel the execution. Returns False if it has already finished."""
         return self._loop.call(self._execution.cancel)
+
+    def cancelled(self) -> bool:
+        """Return True if the execution was cancelled."""
+        return self._execution.cancelled()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        """Wait as `result` does, and return the flow's error, or None if it has succeeded."""
+
+        if self.done() and not self.cancelled():
+            return self._execution.exception()
+
+        async def wait() -> BaseException | None:
+            async with asyncio.timeout(timeout):
+                await asyncio.wait([self._execution])
+            return self._execution.exception()
+
+        return self._loop.run(wait())
+
+    def add_done_callback(self, fn: Callable[[Execution[T]], object], /) -> None:
+        """Call `fn` with this execution once it has finished: in the engine's thread, where it must
+        not wait for the engine, or immediately if it has finished already.
+        """
+        if self.done():
+            fn(self)
+            return
+        callback = _Callback(fn, lambda _: fn(self))
+        self._callbacks.append(callback)
+        self._loop.call(self._execution.add_done_callback, callback.added)
+
+    def remove_done_callback(self, fn: Callable[[Execution[T]], object], /) -> int:
+        """Remove a callback that has not been called. Returns how often it had been added."""
+        if self.done():
+            return 0
+        remove = self._execution.remove_done_callback
+        found = [each.added for each in self._callbacks if each.given == fn]
+        return sum(self._loop.call(remove, added) for added in found)
 
 
 class Engine(EndedByBlock):
@@ -73,6 +122,21 @@ class Engine(EndedByBlock):
         except BaseException:
             self._loop.close()
             raise
+
+    @property
+    def name(self) -> str:
+        """The engine's name in errors, logs and the ids of executions."""
+        return self._engine.name
+
+    @property
+    def state(self) -> str:
+        """The engine's lifecycle state: "running", "draining" or "closed"."""
+        return self._engine.state
+
+    @property
+    def ref(self) -> ActorRef[Any]:
+        """A reference to the engine's actor, which takes `Execute` and `GetStats`."""
+        return ActorRef(self._loop, self._engine.ref)
 
     def prepare(self, *flows: Flow[Any, Any]) -> None:
         """Open the resources of these flows now. See `holon_actors.Engine.prepare`."""
@@ -96,6 +160,23 @@ class Engine(EndedByBlock):
         """
         self._loop.check_process()
         return self._engine.submit_threadsafe(flow, value, **options)
+
+    def submit_threadsafe(self, flow: Flow[Any, T], value: Any = None, **options: Any) -> Future[T]:
+        """The same as `future`, under the name that `holon_actors.Engine` has for it."""
+        return self.future(flow, value, **options)
+
+    def stream(
+        self, flow: Flow[Any, Any], value: Any = None, **options: Any
+    ) -> Generator[Any, None, None]:
+        """Run a flow that is a generator, and yield its items. Closing the generator stops the
+        flow. See `holon_actors.Engine.stream` for arguments and errors.
+        """
+        yield from self._loop.iterate(self._engine.stream(flow, value, **options))
+
+    def cancel_all(self) -> None:
+        """Cancel every execution that has not finished."""
+        if not self._loop.closed:
+            self._loop.call(self._engine.cancel_all)
 
     def stats(self) -> runtime.EngineStats:
         """Return counts of the current and the past work."""

@@ -73,6 +73,13 @@ class ActorRef(Generic[M]):
         self._check_running()
         self._loop.run(self.ref.send(message))
 
+    def flush(self) -> None:
+        """Wait until the mailbox has accepted all messages for which `send` has returned. Raises
+        what `send` raises, if a message was not accepted.
+        """
+        self._check_running()
+        self._loop.run(self.ref.flush())
+
     def _check_running(self) -> None:
         if self._loop.closed:
             raise ActorStopped(self.address, "shutdown")

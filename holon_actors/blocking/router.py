@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from holon_actors import mesh
 from holon_actors.blocking._loop import EndedByBlock, Loop
 
 __all__ = ["Router"]
-
-
-_END = object()
 
 
 class Router(EndedByBlock):
@@ -43,12 +40,7 @@ class Router(EndedByBlock):
     def stream(self, service: str, data: Any = None, **options: Any) -> Iterator[Any]:
         """Yield the items of a flow that is a generator. See `holon_actors.mesh.Router.stream`."""
         items = self._loop.call(self._router.stream, service, data, **options)
-        try:
-            while (item := self._loop.run(_next(items))) is not _END:
-                yield item
-        finally:
-            if not self._loop.closed:
-                self._loop.run(items.aclose())
+        yield from self._loop.iterate(items)
 
     def describe(self) -> list[dict[str, Any]]:
         """Return the services that nodes offer, with what is known of their endpoints, as JSON."""
@@ -62,7 +54,3 @@ class Router(EndedByBlock):
 
     def _end(self, *, failed: bool) -> None:
         self.stop()
-
-
-async def _next(items: AsyncGenerator[Any, None]) -> Any:
-    return await anext(items, _END)

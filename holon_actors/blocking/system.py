@@ -21,6 +21,7 @@ from holon_actors.blocking.ref import ActorRef
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.peer import Peer
+    from holon_actors.telemetry.metric_values import Source
 
 __all__ = ["ActorSystem", "Cluster", "Events"]
 
@@ -121,6 +122,38 @@ class ActorSystem(EndedByBlock):
         """Return counts of past events."""
         return self._system.statistics()
 
+    def clock(self) -> float:
+        """Return the event loop's monotonic time in seconds."""
+        return self._system.clock()
+
+    def is_busy(self, ref: ActorRef[Any] | actors.ActorRef[Any]) -> bool:
+        """Return whether the node of an actor is busy. See `holon_actors.ActorSystem.is_busy`."""
+        return self._loop.call(self._system.is_busy, _ordinary(ref))
+
+    def dead_letter(
+        self,
+        message: Any,
+        sender: ActorRef[Any] | actors.ActorRef[Any] | None,
+        recipient: ActorRef[Any] | actors.ActorRef[Any],
+        reason: str,
+    ) -> None:
+        """Count, publish and log a dead letter."""
+        source = None if sender is None else _ordinary(sender)
+        self._loop.call(self._system.dead_letter, message, source, _ordinary(recipient), reason)
+
+    def add_metrics(self, source: Source) -> None:
+        """Call `source` at each scrape, to add the metrics of a component of the system."""
+        self._loop.call(self._system.add_metrics, source)
+
+    def remove_metrics(self, source: Source) -> None:
+        """Stop calling a source that `add_metrics` was given. An unknown one is ignored."""
+        self._loop.call(self._system.remove_metrics, source)
+
+    @property
+    def metric_sources(self) -> tuple[Source, ...]:
+        """The sources that were added and not removed, in order."""
+        return self._system.metric_sources
+
     def shutdown(self, timeout: float = 10.0) -> ShutdownReport:
         """Stop all actors and the thread. See `holon_actors.ActorSystem.shutdown`. Returns the
         final report; so does a second call.
@@ -132,6 +165,10 @@ class ActorSystem(EndedByBlock):
 
     def _end(self, *, failed: bool) -> None:
         self.shutdown()
+
+
+def _ordinary(ref: ActorRef[Any] | actors.ActorRef[Any]) -> actors.ActorRef[Any]:
+    return ref.ref if isinstance(ref, ActorRef) else ref
 
 
 class Cluster:
@@ -179,9 +216,20 @@ class Events:
         """Call `callback(event)` for each event of these classes, in the system's thread."""
         return self._loop.call(self._system.events.subscribe, types, callback)
 
-    def stream(self, *types: type) -> Iterator[Any]:
-        """Iterate over the events of these classes from now on, until the system shuts down."""
-        stream = self._loop.call(self._system.events.stream, *types)
+    @property
+    def heard(self) -> bool:
+        """True if there is any subscription."""
+        return self._system.events.heard
+
+    def publish(self, event: actors.ActorEvent) -> None:
+        """Deliver an event to all its subscribers, in the system's thread."""
+        self._system.events.publish(event)
+
+    def stream(self, *types: type, capacity: int = 1024) -> Iterator[Any]:
+        """Iterate over the events of these classes from now on, until the system shuts down. The
+        iterator keeps the last `capacity` unread events.
+        """
+        stream = self._loop.call(self._system.events.stream, *types, capacity=capacity)
 
         def events() -> Iterator[Any]:
             while True:
