@@ -66,6 +66,7 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
         "version": call.version,
         "plain": True,
         "json": call.json,
+        "named": call.named,
     }
     async with router, aclosing(router.stream(call.flow, call.input, **options)) as items:
         try:

@@ -77,6 +77,7 @@ class Calling:
     cut_off_at: float | None = None  # when all nodes were out of reach first
     plain: bool = False  # for a caller without the classes of the result
     json: str = ""  # see `serving.Call`
+    named: bool = False  # as above
     limit_s: float = 0.0  # the seconds from the begin to the deadline
 
     def correct(self, error: Exception) -> None:
@@ -349,6 +350,7 @@ class Caller:
             plain=calling.plain,
             retried_above=execution is not None and execution.retried_above,
             json=calling.json,
+            named=calling.named,
             baggage="" if trace is None else trace.baggage,
             caller=current_caller.get(),
         )

@@ -45,6 +45,7 @@ class CallFlow:
     # No item of a stream is sent while the unread ones have this size. 0: the reader does not know
     # `ConfirmItems`.
     ahead_bytes: int = 0
+    named: bool = False  # see `serving.Call`
 
 
 @dataclass(slots=True)

@@ -378,4 +378,5 @@ async def pass_on(caller: Caller, call: Call) -> Any:
     calling = await caller.begin_patiently(begin, call.timeout)
     calling.plain = True
     calling.json = call.json
+    calling.named = call.named
     return await caller.run(calling)

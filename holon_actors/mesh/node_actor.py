@@ -267,6 +267,7 @@ def call_of(message: CallFlow) -> Call:
         context=message.context or {},
         retried_above=message.retried_above,
         json=message.json,
+        named=message.named,
         caller=message.caller,
     )
 

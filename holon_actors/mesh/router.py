@@ -177,8 +177,9 @@ class Router(SystemUser, Startable):
         timeout: float | None = None,
         version: str | None = None,
         hash_key: str | None = None,
-        plain: bool = False,  # this and `json` are for the command line
+        plain: bool = False,  # this, `json` and `named` are for the command line
         json: str = "",
+        named: bool = False,
     ) -> Calling:
         caller = self._caller
 
@@ -186,7 +187,7 @@ class Router(SystemUser, Startable):
             return caller.begin(service, data, left, version, hash_key)
 
         calling = await caller.begin_patiently(begin, timeout)
-        calling.plain, calling.json = plain, json
+        calling.plain, calling.json, calling.named = plain, json, named
         return calling
 
     def describe(self) -> list[dict[str, Any]]:

@@ -26,6 +26,7 @@ class Call:
     # The JSON text of the input, of a caller who does not know the flow's types, if `input` lacks
     # digits or bytes of it: see `typed_values.json_values`.
     json: str = ""
+    named: bool = False  # `input` has `NAME=VALUE` of a command line: see `flows.named_texts`
     timeout: float | None = None  # the seconds that the caller still waits; None: not told
     idempotency_key: str | None = None
     trace: TraceContext | None = None

@@ -17,6 +17,7 @@ from typing import Any
 
 from holon_actors.flows import Context, Flow, FlowInputError
 from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.running import current_caller, current_origin, current_step
 from holon_actors.flows.schema import ExternalInput, prepare_input
 from holon_actors.flows.shape import entry_of
@@ -347,7 +348,9 @@ class FlowServer:
 
     def _input_of(self, call: Call, served: ServedFlow) -> Any:
         data = call.input
-        if call.json:
+        if call.named:
+            data = read_named_texts(served.flow, data).value
+        elif call.json:
             data = InputTypes(served.flow).fit(exact_value(call.json)).value
         return ExternalInput(data) if self._external and not call.each else data
 

@@ -11,10 +11,10 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format
-from holon_actors.cli.input.arguments import data_of
+from holon_actors.cli.input.run_input import untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.mesh_client import call_flow, stream_flow
-from holon_actors.cli.options.params import input_format_option, max_input_option
+from holon_actors.cli.options.params import input_format_option, input_option, max_input_option
 from holon_actors.cli.output.writing import render, terminal_width
 from holon_actors.mesh.messages import CallFlow
 from holon_actors.serving import StreamNeeded
@@ -25,13 +25,7 @@ __all__ = ["command"]
 
 @click.command(name="call")
 @click.argument("service")
-@click.option(
-    "--input",
-    "source",
-    metavar="DATA",
-    help="Input as JSON, a file (JSON, JSON Lines, CSV, YAML or TOML), or - for stdin.  [default: "
-    "null]",
-)
+@input_option()
 @click.option(
     "--on", "endpoint", required=True, metavar="ADDRESS", help="Address of any node in the mesh."
 )
@@ -47,7 +41,7 @@ __all__ = ["command"]
 @access_options
 def command(
     service: str,
-    source: str | None,
+    sources: tuple[str, ...],
     endpoint: str,
     version: str | None,
     idempotency_key: str | None,
@@ -63,7 +57,8 @@ def command(
     """
     if idempotency_key == "":
         raise InputRejected("--key", "the key is empty")
-    data = data_of(source, max_input, input_format)
+    given = untyped_input_of(sources, max_input, input_format, as_json=as_json)
+    data = given.value
     call = CallFlow(
         1,
         service,
@@ -73,6 +68,7 @@ def command(
         idempotency_key,
         route=True,
         json=exact_json(data) if is_exact(data) else "",
+        named=given.is_named,
     )
     width = None if as_json else terminal_width()
 

@@ -15,8 +15,7 @@ from holon_actors.cli.cluster_client import cluster_at, reducer
 from holon_actors.cli.commands.jobs import patience_of, print_result
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.each import check_items
-from holon_actors.cli.input.arguments import data_of
-from holon_actors.cli.input.run_input import input_of
+from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import check_each, each_options, job_options, on_option
 from holon_actors.cli.options.durable import (
@@ -39,7 +38,9 @@ from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow, as_caller
+from holon_actors.flows.inputs import NamedInput
 from holon_actors.flows.keep_going import keep_going as with_failures
+from holon_actors.flows.schema import ExternalInput
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
@@ -125,11 +126,15 @@ def _flow_and_input(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any
     """Return the flow of a file, or the name of a flow, and its input."""
     if target.endswith(".py") or not {":", "/"}.isdisjoint(target):
         return _flow_and_items(target, options)
-    sources = options["sources"]
-    if len(sources) > 1:
-        raise click.UsageError("a flow that is submitted by name takes one --input, such as JSON")
-    source = sources[0] if sources else None
-    return target, data_of(source, options["max_input"], options["input_format"])
+    given = untyped_input_of(
+        options["sources"],
+        options["max_input"],
+        options["input_format"],
+        as_json=options["as_json"],
+    )
+    if given.is_named:
+        return target, ExternalInput(NamedInput(given.value))  # the worker reads the values
+    return target, given.value
 
 
 async def _submit(

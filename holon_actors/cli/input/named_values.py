@@ -1,26 +1,36 @@
 """Makes the input of a flow from the values of `--input`, which may be several `NAME=VALUE`.
 
-A name is that of a parameter. If the flow has only one parameter, which takes an object, it can
-also be that of a field. A value is JSON or text, whichever the type accepts; JSON is tried first.
+`flows.named_texts` has the rules for those.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.cli.errors import InputRejected
-from holon_actors.cli.formats import Document
-from holon_actors.cli.input.arguments import FlowInput, inline_document
+from holon_actors.cli.formats import Format, too_large
+from holon_actors.cli.input.arguments import FlowInput, data_of, inline_document
 from holon_actors.cli.input.documents import is_file
 from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.json_input import FittedInput
+from holon_actors.flows.named_texts import PADDING, read_named_texts
 
-__all__ = ["read_values"]
+__all__ = ["UntypedInput", "read_untyped", "read_values"]
 
 _NAMED = re.compile(r"([^\W\d]\w*)=(.*)", re.DOTALL)
+_BASE64 = re.compile(r"(?:[A-Za-z\d]{4})*(?:[A-Za-z\d]{2}==|[A-Za-z\d]{3}=)", re.ASCII)
+
+
+@dataclass(frozen=True)
+class UntypedInput:
+    """The input of a flow of which only the name is known."""
+
+    value: Any
+    is_named: bool = False  # `value` is a dict for `read_named_texts`
 
 
 def read_values(
@@ -34,23 +44,54 @@ def read_values(
     """
     last = sources[-1]
     if _is_named(last, flow_input) and not is_file(last):
-        return flow_input.types.fit(_named_input(flow_input, sources)), ()
+        try:
+            return read_named_texts(flow_input.flow, _texts_by_name(sources)), ()
+        except FlowInputError as error:
+            where = "input" if error.parameter is None else f"input {error.parameter!r}"
+            raise InputRejected(where, error.reason) from error
     fitted, notes = flow_input.read(last)
-    if len(sources) > 1:
-        notes = (*notes, f"only the last --input is used: {shortened(last)!r}")
-    return fitted, notes
+    return fitted, (*notes, *_note_on_unused(sources))
+
+
+def read_untyped(
+    sources: Sequence[str], limit: int, form: Format | None
+) -> tuple[UntypedInput, tuple[str, ...]]:
+    """Like `read_values`, for a flow whose code is not loaded.
+
+    Raises InputMissing and InputRejected.
+    """
+    if not sources:
+        return UntypedInput(None), ()
+    last, notes = sources[-1], _note_on_unused(sources)
+    if last == "-" or is_file(last):
+        return UntypedInput(data_of(last, limit, form)), notes
+    if len(last) > limit:
+        raise too_large("inline input", limit)
+    named = _NAMED.fullmatch(last)
+    if named is None:
+        return UntypedInput(data_of(last, limit, form)), notes
+    if len(sources) == 1 and _BASE64.fullmatch(last):
+        # As a named value, base64 would not reach a flow on a worker or node of 0.2.0.
+        hint = f"""to set a parameter, write {shortened(named[1])}='"{named[2]}"'"""
+        return UntypedInput(last), (f"{shortened(last)!r} is read as text; {hint}",)
+    return UntypedInput(_texts_by_name(sources), is_named=True), ()
+
+
+def _note_on_unused(sources: Sequence[str]) -> tuple[str, ...]:
+    if len(sources) == 1:
+        return ()
+    return (f"only the last --input is used: {shortened(sources[-1])!r}",)
 
 
 def _is_named(source: str, flow_input: FlowInput) -> bool:
     found = _NAMED.fullmatch(source)
-    # Base64 may end with one or two `=`.
     return found is not None and (
-        found[2] not in ("", "=") or found[1] in flow_input.parameters.names
+        found[2] not in PADDING or found[1] in flow_input.parameters.names
     )
 
 
-def _named_input(flow_input: FlowInput, sources: Sequence[str]) -> Any:
-    given: dict[str, Document] = {}
+def _texts_by_name(sources: Sequence[str]) -> dict[str, str]:
+    texts: dict[str, str] = {}
     for source in sources:
         found = _NAMED.fullmatch(source)
         if found is None:
@@ -58,59 +99,8 @@ def _named_input(flow_input: FlowInput, sources: Sequence[str]) -> Any:
                 f"input {shortened(source)!r}", "not NAME=VALUE, but the last --input is"
             )
         name, text = found.groups()
-        if name in given:
+        if name in texts:
             raise InputRejected(f"input {name!r}", "specified twice")
-        read = inline_document(text, f"input {name!r}", exact=flow_input.types.exact)
-        given[name] = read or Document(text)
-
-    alone = _is_alone(given, flow_input)
-    values = {name: document.value for name, document in given.items()}
-    others = {name: document.other for name, document in given.items() if document.other}
-    while error := flow_input.misfit(next(iter(values.values())) if alone else values):
-        refused = others.keys() if alone else others.keys() & _refused_names(error)
-        if not refused:
-            break
-        for name in tuple(refused):
-            values[name] = others.pop(name).value
-    return next(iter(values.values())) if alone else values
-
-
-def _is_alone(given: Mapping[str, Any], flow_input: FlowInput) -> bool:
-    """Return whether the value of the only name is the input itself, and no object of all values.
-
-    Raises InputRejected for an unknown name.
-    """
-    parameters = flow_input.parameters
-    known, others = set(parameters.names), parameters.takes_any_keyword
-    if parameters.shape != "many":
-        known = set(parameters.inputs)
-        if given.keys() == known:
-            return True
-        fields, others = _fields_of(flow_input.flow.input_schema())
-        known = fields or known
-    unknown = [name for name in given if name not in known and not others]
-    if unknown:
-        reason = f"the flow takes {', '.join(sorted(known)) or 'no input'}"
-        text = "; to pass text that contains =, write it as a JSON string"
-        raise InputRejected(f"input {unknown[0]!r}", f"no such parameter: {reason}{text}")
-    return False
-
-
-def _fields_of(schema: Mapping[str, Any]) -> tuple[set[str], bool]:
-    """Return the fields of the object that a JSON Schema describes, and whether it may have others.
-
-    Both are empty if it describes no object.
-    """
-    definitions = schema.get("$defs", {})
-    for each in (schema, *schema.get("anyOf", ())):
-        part = definitions.get(each.get("$ref", "").rpartition("/")[2], each)
-        if part.get("type") == "object":
-            return set(part.get("properties", ())), bool(part.get("additionalProperties"))
-    return set(), False
-
-
-def _refused_names(error: FlowInputError) -> set[str]:
-    """Return the parameter that was refused, and the steps to what was wrong within it."""
-    details: Any = getattr(error.__cause__, "errors", None)
-    steps = [] if details is None else [step for each in details() for step in each["loc"]]
-    return {str(name) for name in (error.parameter, *steps)}
+        inline_document(text, f"input {name!r}", exact=True)  # rejects malformed JSON
+        texts[name] = text
+    return texts

@@ -11,13 +11,13 @@ from holon_actors.cli.formats import Format
 from holon_actors.cli.input.arguments import FlowInput
 from holon_actors.cli.input.items import read_items
 from holon_actors.cli.input.loading import input_when_none_given
-from holon_actors.cli.input.named_values import read_values
+from holon_actors.cli.input.named_values import UntypedInput, read_untyped, read_values
 from holon_actors.cli.output.reporting import note
 from holon_actors.flows import Flow
 from holon_actors.flows.json_input import UnknownKey
 from holon_actors.typed_values.to_json import dump_json
 
-__all__ = ["input_of"]
+__all__ = ["input_of", "untyped_input_of"]
 
 
 def input_of(
@@ -43,6 +43,15 @@ def input_of(
     _show_notes(notes, as_json)
     _warn(fitted.unknown_keys, as_json)
     return fitted.value
+
+
+def untyped_input_of(
+    sources: Sequence[str], max_input: int, input_format: Format | None, *, as_json: bool
+) -> UntypedInput:
+    """Like `input_of`, for a flow of which only the name is known."""
+    given, notes = read_untyped(sources, max_input, input_format)
+    _show_notes(notes, as_json)
+    return given
 
 
 def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
