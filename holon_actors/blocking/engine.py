@@ -11,10 +11,16 @@ from holon_actors import runtime
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.blocking.ref import ActorRef
 from holon_actors.flows import Flow, ResourceError
+from holon_actors.flows.durations import Duration
+from holon_actors.typed_values.units import to_seconds
 
 __all__ = ["Engine", "Execution"]
 
 T = TypeVar("T")
+
+
+def _time_limit(timeout: Duration | None) -> asyncio.Timeout:
+    return asyncio.timeout(None if timeout is None else to_seconds("timeout", timeout))
 
 
 class _Callback(NamedTuple):
@@ -51,18 +57,18 @@ class Execution(Generic[T]):
         """Return True if the execution has finished."""
         return self._execution.done()
 
-    def result(self, timeout: float | None = None) -> T:
+    def result(self, timeout: Duration | None = None) -> T:
         """Wait for the flow and return its result, or raise its error.
 
-        `timeout` limits this wait, in seconds, and not the flow: after the `TimeoutError` the flow
-        keeps running.
+        `timeout` limits this wait, and not the flow: after the `TimeoutError` the flow keeps
+        running.
         """
 
         if self.done() and not self.cancelled():  # also in a callback, and after the shutdown
             return self._execution.result()
 
         async def wait() -> T:
-            async with asyncio.timeout(timeout):
+            async with _time_limit(timeout):
                 return await asyncio.shield(self._execution)
 
         return self._loop.run(wait())
@@ -75,14 +81,14 @@ class Execution(Generic[T]):
         """Return True if the execution was cancelled."""
         return self._execution.cancelled()
 
-    def exception(self, timeout: float | None = None) -> BaseException | None:
+    def exception(self, timeout: Duration | None = None) -> BaseException | None:
         """Wait as `result` does, and return the flow's error, or None if it has succeeded."""
 
         if self.done() and not self.cancelled():
             return self._execution.exception()
 
         async def wait() -> BaseException | None:
-            async with asyncio.timeout(timeout):
+            async with _time_limit(timeout):
                 await asyncio.wait([self._execution])
             return self._execution.exception()
 
@@ -182,7 +188,7 @@ class Engine(EndedByBlock):
         """Return counts of the current and the past work."""
         return self._loop.call(self._engine.stats)
 
-    def shutdown(self, timeout: float | None = 10.0) -> runtime.EngineStats:
+    def shutdown(self, timeout: Duration | None = 10.0) -> runtime.EngineStats:
         """Wait up to `timeout` seconds for accepted flows (None: without limit), cancel the rest,
         and stop the thread. Returns the final statistics; so does a second call.
         """

@@ -87,17 +87,17 @@ class Fluent:
         """Split the input with this flow and run each of `flows` on its part. See `flows.split`."""
         return _combinators().split(self, flows)
 
-    def debounce(self, seconds: float) -> Any:
+    def debounce(self, seconds: Duration) -> Any:
         """Run this flow once for a burst of calls, after `seconds` without a call. See
         `flows.debounce`.
         """
         return _combinators().debounce(self, seconds)
 
-    def throttle(self, seconds: float) -> Any:
+    def throttle(self, seconds: Duration) -> Any:
         """Start this flow at most once every `seconds`. See `flows.throttle`."""
         return _combinators().throttle(self, seconds)
 
-    def batch(self, size: int, delay: float) -> Any:
+    def batch(self, size: int, delay: Duration) -> Any:
         """Run this flow on a list with the inputs of several calls. See `flows.batch`."""
         return _combinators().batch(self, size, delay)
 

@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration
 from holon_actors.typed_values.units import parse_duration, parse_size
 from holon_actors.util.wire_names import wire_named
 
@@ -46,7 +47,7 @@ class Route:
     _: KW_ONLY
     status: int = 200
     max_body: int | str | None = None
-    timeout: float | str | None = None
+    timeout: Duration | None = None
 
     def __post_init__(self) -> None:
         if type(self.pattern) is not str or self.method not in METHODS:
@@ -62,7 +63,9 @@ class Route:
         if self.max_body is not None:
             parse_size(self.max_body, f"route {self.pattern!r}: max_body")
         if self.timeout is not None:
-            parse_duration(self.timeout, f"route {self.pattern!r}: timeout")
+            timeout_s = parse_duration(self.timeout, f"route {self.pattern!r}: timeout")
+            if not isinstance(self.timeout, str | int):  # older nodes take no `timedelta`
+                object.__setattr__(self, "timeout", timeout_s)
 
     def _invalid(self, reason: str) -> ConfigError:
         return ConfigError(f"route {self.pattern!r}: {reason}")

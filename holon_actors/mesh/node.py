@@ -16,6 +16,7 @@ from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context, current_context
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.running import current_caller
 from holon_actors.mesh.caller import Caller, Calling, of_flow
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
@@ -43,6 +44,7 @@ from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, check_first_start, default_engine, flow_server
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_seconds
+from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -71,7 +73,7 @@ class MeshNode(FlowHost):
     - `engine`: runs the flows. By default the node creates one that runs 200 concurrently.
     - `idempotency_store`: stores the responses of calls with a key; in memory by default.
     - `store`: a store's address or a `DurableEngine`. Calls of durable flows become its jobs.
-    - `drain_delay`: for how many seconds the node still accepts calls after announcing its
+    - `drain_delay`: for how long the node still accepts calls after announcing its
       shutdown, for routers with stale information.
     - `advertise`, `security`, `insecure`, `heartbeat`: as for `ActorSystem`.
     - `system`: a listening actor system to use. By default the node creates one.
@@ -88,7 +90,7 @@ class MeshNode(FlowHost):
         flows: Flows = (),
         engine: Engine | None = None,
         idempotency_store: IdempotencyStore | None = None,
-        drain_delay: float = 0.0,
+        drain_delay: Duration = 0.0,
         advertise: str | None = None,
         security: Curve | None = None,
         insecure: bool = False,
@@ -98,6 +100,7 @@ class MeshNode(FlowHost):
     ) -> None:
         if (port, bind, system).count(None) != 2:
             raise ConfigError("MeshNode(...): pass exactly one of port=, bind= and system=")
+        drain_delay = to_seconds("drain_delay", drain_delay)
         check_seconds("drain_delay", drain_delay)
         if discovery is not None:
             check_discovery(discovery)
@@ -255,7 +258,7 @@ class MeshNode(FlowHost):
         name: str,
         data: Any,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         version: str | None = None,
         hash_key: str | None = None,  # there is one node only
         idempotency_key: str | None = None,
@@ -264,7 +267,7 @@ class MeshNode(FlowHost):
             flow=name,
             version=version,
             input=data,
-            timeout=timeout,
+            timeout=None if timeout is None else to_seconds("timeout", timeout),
             idempotency_key=idempotency_key,
             trace=current_trace.get(),
             context=dict(current_context()),

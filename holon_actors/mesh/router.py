@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorSystem
 from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.strategies import check_strategy
 from holon_actors.mesh.caller import Caller, Calling
@@ -24,6 +25,7 @@ from holon_actors.runtime import RetryBudget
 from holon_actors.serving.lifecycle import Startable, SystemUser
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.telemetry.tracer import hop
+from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -45,7 +47,7 @@ class Router(SystemUser, Startable):
       or "consistent-hash".
     - `settings`: the limits of the balancer, for all services.
     - `retry_budget`: the share of a service's calls that may be retried.
-    - `timeout`: the default timeout of a call, in seconds.
+    - `timeout`: the default timeout of a call, such as 30 or "30s".
     - `security`, `insecure`, `heartbeat`: as for `ActorSystem`. A dead node is detected within two
       heartbeats.
     - `name`: the router's name, which must match the name in its key.
@@ -59,7 +61,7 @@ class Router(SystemUser, Startable):
         strategy: StrategyName = "least-loaded",
         settings: BalancerSettings | None = None,
         retry_budget: RetryBudget | None = None,
-        timeout: float = TIMEOUT_S,
+        timeout: Duration = TIMEOUT_S,
         security: Curve | None = None,
         insecure: bool = False,
         heartbeat: float = 1.0,
@@ -73,7 +75,7 @@ class Router(SystemUser, Startable):
         self._settings = settings
         self._use_system(system, name, security=security, insecure=insecure, heartbeat=heartbeat)
         self._table = ServiceTable(self._make_balancer, retry_budget)
-        self._caller = Caller(self.system, self._table, timeout)
+        self._caller = Caller(self.system, self._table, to_seconds("Router(timeout)", timeout))
 
     def _make_balancer(self) -> Balancer:
         return Balancer(self._strategy, self._settings, rng=self.system.rng)
@@ -107,7 +109,7 @@ class Router(SystemUser, Startable):
         service: str,
         data: Any = None,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         version: str | None = None,
         hash_key: str | None = None,
         idempotency_key: str | None = None,
@@ -117,7 +119,7 @@ class Router(SystemUser, Startable):
         `service` is the name of the flow, or `"calculator/add"` for the flow of one service.
         Without a `version`, any version is used. Calls with the same `hash_key` go to the same
         node, as far as its load allows. Calls with the same `idempotency_key` run once: duplicates
-        wait for the first call's result. `timeout` is in seconds; a calling flow propagates its
+        wait for the first call's result. `timeout` is a duration; a calling flow propagates its
         remaining time.
 
         A call that a node has not started is retried on another node. So is a call whose node was
@@ -139,6 +141,7 @@ class Router(SystemUser, Startable):
             )
             return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(crossing, loop))
         caller = self._caller
+        timeout = None if timeout is None else to_seconds("timeout", timeout)
 
         def begin(left: float | None) -> Calling:
             return caller.begin(service, data, left, version, hash_key, idempotency_key)
@@ -174,7 +177,7 @@ class Router(SystemUser, Startable):
         service: str,
         data: Any,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         version: str | None = None,
         hash_key: str | None = None,
         plain: bool = False,  # this, `json` and `named` are for the command line
@@ -182,6 +185,7 @@ class Router(SystemUser, Startable):
         named: bool = False,
     ) -> Calling:
         caller = self._caller
+        timeout = None if timeout is None else to_seconds("timeout", timeout)
 
         def begin(left: float | None) -> Calling:
             return caller.begin(service, data, left, version, hash_key)

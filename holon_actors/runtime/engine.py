@@ -24,6 +24,7 @@ from weakref import WeakSet
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
 from holon_actors.actors.system import is_simulated
 from holon_actors.flows import Flow, Isolation, ResourceError
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.runtime import preparation
@@ -54,6 +55,7 @@ from holon_actors.typed_values.setting_checks import (
     check_seconds,
     require,
 )
+from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.deprecation import deprecated
 from holon_actors.util.loop_clock import precise_clock
 
@@ -72,7 +74,8 @@ class Engine:
     """Runs flows, at most `max_concurrency` at a time.
 
     Use it as `async with Engine(...) as engine:`. At the end of the block it waits for the
-    submitted flows, or cancels them if the block raised an error.
+    submitted flows, or cancels them if the block raised an error. Each time, here and in the
+    methods, is a number of seconds, a string such as "5s", or a `timedelta`.
 
     Args:
         max_concurrency: the number of slots; each running flow occupies one.
@@ -83,8 +86,8 @@ class Engine:
         rate_limit: how often flows may start; by default as often as slots are free.
         isolation: where a flow runs unless it sets its own isolation: "inline", "loop", "thread",
             "process" or "auto".
-        ageing: the seconds of waiting that count as much as one level of priority.
-        kill_grace: the seconds between TERM and KILL when the engine stops a worker process.
+        ageing: the waiting time that counts as much as one level of priority.
+        kill_grace: the time between TERM and KILL when the engine stops a worker process.
         name: the engine's name in errors, logs and the ids of executions.
         system: the `ActorSystem` for the engine's actors; by default the engine starts its own.
         rng: the random source for the jitter of retries.
@@ -102,14 +105,16 @@ class Engine:
         error_recovery: ErrorRecovery | None = None,
         rate_limit: RateLimit | None = None,
         isolation: Isolation = "auto",
-        ageing: float = 1.0,
-        kill_grace: float = 1.0,
+        ageing: Duration = 1.0,
+        kill_grace: Duration = 1.0,
         name: str = "engine",
         system: ActorSystem | None = None,
         rng: random.Random | None = None,
     ) -> None:
         check_integer("Engine(max_concurrency)", max_concurrency, 1)
         check_integer("Engine(queue_size)", queue_size, 1)
+        ageing = to_seconds("Engine(ageing)", ageing)
+        kill_grace = to_seconds("Engine(kill_grace)", kill_grace)
         check_seconds("Engine(ageing)", ageing)
         check_seconds("Engine(kill_grace)", kill_grace)
         check_one_of("Engine(isolation)", isolation, ISOLATIONS)
@@ -257,7 +262,7 @@ class Engine:
     def _wake(self) -> None:
         self._engine_state.wake()
 
-    async def shutdown(self, timeout: float | None = 10.0) -> EngineStats:
+    async def shutdown(self, timeout: Duration | None = 10.0) -> EngineStats:
         """Shut down gracefully: reject new work, wait up to `timeout` seconds for accepted work
         (None: without limit), cancel the rest, and stop all actors, threads and worker processes.
         Resources are closed last, in reverse order.
@@ -272,10 +277,11 @@ class Engine:
         """
         self._check_started()
         self._check_thread()
+        timeout_s = None if timeout is None else to_seconds("shutdown(timeout)", timeout)
         if self._closing is None:
             if self._state == "running":
                 self._state = "draining"
-            self._closing = self._loop.create_task(self._close(timeout))
+            self._closing = self._loop.create_task(self._close(timeout_s))
         try:
             return await asyncio.shield(self._closing)
         except asyncio.CancelledError:
@@ -346,7 +352,7 @@ class Engine:
         flow: Flow[Any, T],
         value: Any = None,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         priority: PriorityLevel = "normal",
         isolation: Isolation | None = None,
         trace: bool = False,
@@ -365,7 +371,7 @@ class Engine:
         flow: Flow[Any, T],
         value: Any = None,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         priority: PriorityLevel = "normal",
         isolation: Isolation | None = None,
         trace: bool = False,
@@ -376,7 +382,7 @@ class Engine:
         and a dict as its keyword arguments.
 
         Args:
-            timeout: the seconds from now until `ExecutionTimeout`, including the time in the queue
+            timeout: the time from now until `ExecutionTimeout`, including the time in the queue
                 and retries. A flow that itself runs in an engine passes on its remaining time, so
                 the earlier deadline applies.
             priority: "low", "normal", "high" or an int (0 is normal). The priority rises with the

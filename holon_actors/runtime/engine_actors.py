@@ -22,6 +22,7 @@ from holon_actors.actors import Actor, ActorRef, Request, Terminated, message
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.errors import HolonError
 from holon_actors.flows import Isolation
+from holon_actors.flows.durations import Duration
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.runtime.executor import Executor
@@ -56,7 +57,7 @@ class Execute(Request[object]):
 
     flow: Flow[Any, Any]
     value: Any = None
-    timeout: float | None = None
+    timeout: Duration | None = None
     isolation: Isolation | None = None
 
 

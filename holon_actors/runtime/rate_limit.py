@@ -7,8 +7,10 @@ finds no token waits. It is never rejected; only a full queue rejects work.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import cast
 
-from holon_actors.typed_values.setting_checks import check_finite_seconds, check_integer
+from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.typed_values.setting_checks import check_integer
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["RateLimit", "TokenBucket"]
@@ -20,19 +22,19 @@ _ALMOST_ONE = 1 - 1e-4
 @wire_named("holon_actors.runtime.limits.RateLimit")
 @dataclass(frozen=True)
 class RateLimit:
-    """At most `max_requests` starts per `interval` seconds on average, and at most `burst` starts
+    """At most `max_requests` starts per `interval` on average, and at most `burst` starts
     in a burst.
 
     `burst` defaults to `max_requests`. Raises `ConfigError` if a value is out of range.
     """
 
     max_requests: int
-    interval: float = 1.0
+    interval: Duration = 1.0
     burst: int | None = None
 
     def __post_init__(self) -> None:
         check_integer("RateLimit(max_requests)", self.max_requests, 1)
-        check_finite_seconds("RateLimit(interval)", self.interval)
+        object.__setattr__(self, "interval", seconds_of("RateLimit(interval)", self.interval))
         if self.burst is not None:
             check_integer("RateLimit(burst)", self.burst, 1)
 
@@ -52,7 +54,7 @@ class TokenBucket:
 
     def __init__(self, limit: RateLimit, now: float) -> None:
         self._capacity = float(limit.capacity)
-        self._per_s = limit.max_requests / limit.interval
+        self._per_s = limit.max_requests / cast("float", limit.interval)
         self._tokens = self._capacity
         self._at = now
 

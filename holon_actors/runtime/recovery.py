@@ -12,10 +12,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, cast
 
 from holon_actors.errors import is_retried
 from holon_actors.flows import FlowInputError
+from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
     EngineClosed,
@@ -27,12 +28,12 @@ from holon_actors.runtime.errors import (
     annotate,
 )
 from holon_actors.typed_values.setting_checks import (
-    check_finite_seconds,
     check_integer,
     check_number,
     invalid_setting,
     require,
 )
+from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.backoff import GROWTHS, backoff_s
 from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
@@ -55,22 +56,29 @@ _FAILS_AGAIN = (
 class RetryBudget:
     """A limit on the retries that an engine may add to its load.
 
-    Within `window` seconds, the engine allows `ratio` retries for each started execution, and
+    Within the duration `window`, the engine allows `ratio` retries for each started execution, and
     `per_second` retries per second in addition, so that an engine with few executions can retry
     too. Higher values put more load on a downstream service while that service is failing.
     """
 
     ratio: float = 0.2
     per_second: float = 10.0
-    window: float = 10.0
+    window: Duration = 10.0
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "window", to_seconds("RetryBudget(window)", self.window))
         for name in ("ratio", "per_second", "window"):
             check_number(f"RetryBudget({name})", getattr(self, name))
         for name in ("ratio", "per_second"):
             value = getattr(self, name)
             require(f"RetryBudget({name})", value, value >= 0, "a number of at least 0")
-        require("RetryBudget(window)", self.window, self.window > 0, "a number of seconds above 0")
+        require(
+            "RetryBudget(window)", self.window, self._window_s > 0, "a number of seconds above 0"
+        )
+
+    @property
+    def _window_s(self) -> float:
+        return cast("float", self.window)
 
 
 @wire_named("holon_actors.runtime.recovery.ErrorRecovery")
@@ -78,7 +86,7 @@ class RetryBudget:
 class ErrorRecovery:
     """Retries failed executions, each at most `max_retries` times.
 
-    - `delay`: the seconds before the first retry. With `backoff` "exponential" the delay doubles
+    - `delay`: the time before the first retry. With `backoff` "exponential" the delay doubles
       each time, with "linear" it grows by `delay`, and with "constant" it stays the same;
       `max_delay` is its limit.
     - `jitter`: wait a random part of the delay (full jitter), so that executions that failed
@@ -89,13 +97,14 @@ class ErrorRecovery:
     - `max_crashes`: a flow is not retried once this many worker processes have died while running
       it.
 
+    `delay` and `max_delay` take seconds, a string such as "1s", or a `timedelta`, and hold seconds.
     Raises `ConfigError` if a value is out of range.
     """
 
     max_retries: int = 3
     backoff: Literal["exponential", "linear", "constant"] = "exponential"
-    delay: float = 0.1
-    max_delay: float = 30.0
+    delay: Duration = 0.1
+    max_delay: Duration = 30.0
     jitter: bool = True
     retry_on: (
         type[BaseException] | tuple[type[BaseException], ...] | Callable[[BaseException], bool]
@@ -106,21 +115,25 @@ class ErrorRecovery:
     def __post_init__(self) -> None:
         check_integer("ErrorRecovery(max_retries)", self.max_retries, 0)
         check_integer("ErrorRecovery(max_crashes)", self.max_crashes, 1)
-        check_finite_seconds("ErrorRecovery(delay)", self.delay, zero=True)
-        check_number("ErrorRecovery(max_delay)", self.max_delay)
+        delay_s = seconds_of("ErrorRecovery(delay)", self.delay, zero=True)
+        max_delay_s = to_seconds("ErrorRecovery(max_delay)", self.max_delay)
+        check_number("ErrorRecovery(max_delay)", max_delay_s)
         if self.backoff not in GROWTHS:
             expected = f"one of {', '.join(GROWTHS)}"
             raise invalid_setting("ErrorRecovery(backoff)", self.backoff, expected)
-        if not self.max_delay >= self.delay:
-            expected = f"at least delay={self.delay}"
+        if not max_delay_s >= delay_s:
+            expected = f"at least delay={self.delay!r}"
             raise invalid_setting("ErrorRecovery(max_delay)", self.max_delay, expected)
         if not callable(self.retry_on) and not _are_classes(self.retry_on):
             expected = "an exception class, a tuple of them, or a function that takes the error"
             raise invalid_setting("ErrorRecovery(retry_on)", self.retry_on, expected)
+        object.__setattr__(self, "delay", delay_s)
+        object.__setattr__(self, "max_delay", max_delay_s)
 
     def next_delay(self, attempt: int, rng: UniformSource) -> float:
         """Return the seconds to wait before retry number `attempt` (from 1)."""
-        wait_s = backoff_s(attempt, self.delay, self.max_delay, self.backoff)
+        delay_s, max_delay_s = cast("float", self.delay), cast("float", self.max_delay)
+        wait_s = backoff_s(attempt, delay_s, max_delay_s, self.backoff)
         return wait_s * rng.random() if self.jitter else wait_s
 
     def covers(self, error: BaseException, attempts: int, crashes: int) -> bool:
@@ -161,7 +174,7 @@ class RetryLedger:
 
     def __init__(self, budget: RetryBudget) -> None:
         self._budget = budget
-        self._part_s = budget.window / 10
+        self._part_s = budget._window_s / 10
         self._parts: deque[list[int]] = deque()  # [number of the part, starts, retries]
         self._starts = 0
         self._retries = 0
@@ -174,7 +187,9 @@ class RetryLedger:
     def take(self, now: float) -> bool:
         """Count a retry and return True, if the budget allows one more."""
         part = self._part(now)
-        allowed = self._starts * self._budget.ratio + self._budget.per_second * self._budget.window
+        allowed = (
+            self._starts * self._budget.ratio + self._budget.per_second * self._budget._window_s
+        )
         if self._retries + 1 > allowed:
             return False
         part[2] += 1

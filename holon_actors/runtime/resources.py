@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
+from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.typed_values.setting_checks import (
-    check_finite_seconds,
     check_number,
     invalid_setting,
     require,
@@ -33,13 +33,13 @@ class ResourceLimits:
     - `memory`: bytes, or a string such as "512MB".
     - `cpu_time`: the CPU time that one execution in a worker process may use, in seconds or as a
       string such as "5s".
-    - `sample_interval`: the seconds between measurements; each can take some milliseconds.
+    - `sample_interval`: the time between measurements; each can take some milliseconds.
     """
 
     cpu: float | None = None
     memory: int | str | None = None
-    cpu_time: float | str | None = None
-    sample_interval: float = 0.1
+    cpu_time: Duration | None = None
+    sample_interval: Duration = 0.1
 
     def __post_init__(self) -> None:
         if self.cpu is not None:
@@ -47,7 +47,8 @@ class ResourceLimits:
             require(
                 "ResourceLimits(cpu)", self.cpu, 0 < self.cpu <= 1, "a number above 0 and at most 1"
             )
-        check_finite_seconds("ResourceLimits(sample_interval)", self.sample_interval, zero=True)
+        interval_s = seconds_of("ResourceLimits(sample_interval)", self.sample_interval, zero=True)
+        object.__setattr__(self, "sample_interval", interval_s)
         if self.memory is not None:
             parse_size(self.memory, "ResourceLimits(memory)")
         if self.cpu_time is not None and not parse_duration(
@@ -95,7 +96,7 @@ class ResourceGate:
     def __init__(self, limits: ResourceLimits | None, probe: UsageProbe | None) -> None:
         self._limits = limits
         self._probe = probe
-        self.interval_s = 0.0 if limits is None else limits.sample_interval
+        self.interval_s = 0.0 if limits is None else parse_duration(limits.sample_interval)
         self._at = -math.inf
         self._last: Usage | None = None
         self._over = False

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
+from holon_actors.flows.durations import Duration
 from holon_actors.runtime.attempt import Outcome, begin, drive, perform
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.execution import Execution
@@ -30,6 +31,7 @@ from holon_actors.runtime.options import PriorityLevel, level_of
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.trace import Trace
 from holon_actors.typed_values.setting_checks import check_seconds
+from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:
@@ -49,7 +51,7 @@ def make_execution(
     engine: Engine,
     flow: Flow[Any, T],
     value: Any,
-    timeout: float | None,
+    timeout: Duration | None,
     priority: PriorityLevel = "normal",
     isolation: Isolation | None = None,
     trace: bool = False,
@@ -60,6 +62,7 @@ def make_execution(
     """
     where = placement or engine._isolations.placement_of(flow, isolation)
     if timeout is not None:
+        timeout = to_seconds("timeout", timeout)
         check_seconds("timeout", timeout)
     value = coerce_input(flow, value)
     now = engine._loop.time()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Self
 from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, ResourceError
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.schema import prepare_input
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import Engine
@@ -24,6 +25,7 @@ from holon_actors.serving.server import STREAMS_MAX, TIMEOUT_S, FlowServer
 from holon_actors.serving.signals import wait_for_signal
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding
+from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loop_clock import precise_clock
 from holon_actors.util.random_source import RandomSource
 
@@ -181,13 +183,14 @@ class Lifecycle(Startable):
         await asyncio.get_running_loop().create_future()
         raise AssertionError("this future is never completed")
 
-    async def run(self, drain_timeout: float = DRAIN_S) -> int:
+    async def run(self, drain_timeout: Duration = DRAIN_S) -> int:
         """Start, serve until SIGTERM or Ctrl-C, then drain and stop: `asyncio.run(server.run())`.
         Returns the result of `drain`. A second signal interrupts the drain.
         """
+        timeout_s = to_seconds("run(drain_timeout)", drain_timeout)
         async with self:
             await _first_of(wait_for_signal(), self.serve_forever())
-            return await self.drain(drain_timeout)
+            return await self.drain(timeout_s)
 
 
 async def _first_of(*waits: Coroutine[Any, Any, None]) -> None:
@@ -313,13 +316,14 @@ class FlowServing(Lifecycle):
     async def _tell_end(self) -> None:
         """Tell those who send calls that others have to take them."""
 
-    async def drain(self, timeout: float = DRAIN_S) -> int:
+    async def drain(self, timeout: Duration = DRAIN_S) -> int:
         """Stop accepting calls, and wait up to `timeout` seconds for the calls in flight. Returns
         the number of calls that had to be cancelled.
 
         The server announces its shutdown first. For `drain_delay` seconds it still accepts calls
         from clients that have not noticed.
         """
+        timeout = to_seconds("drain(timeout)", timeout)
         if self._server is None:
             return 0
         self._draining = self._draining or asyncio.Lock()

@@ -11,11 +11,12 @@ from __future__ import annotations
 import itertools
 import math
 import re
+from datetime import timedelta
 
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import invalid_setting
 
-__all__ = ["parse_duration", "parse_size"]
+__all__ = ["parse_duration", "parse_size", "to_seconds"]
 
 _NUMBER = r"(\d{1,18}(?:\.\d{1,9})?|\.\d{1,9})"
 _QUANTITY = re.compile(rf"\s*{_NUMBER}\s*([A-Za-zµμ]*)\s*")
@@ -83,15 +84,24 @@ def parse_size(size: str | int, what: str = "size") -> int:
     return count
 
 
-def parse_duration(duration: str | float, what: str = "duration") -> float:
-    """Return a duration in seconds, from a number of seconds or a string such as "5s", "250ms", "2
-    min", "1h30m" and the "PT5S" of ISO 8601.
+def to_seconds(setting: str, duration: float | str | timedelta) -> float:
+    """Return a string or a `timedelta` in seconds, and anything else unchanged, for a setting that
+    has its own range of numbers, such as one that includes infinity. Raises `ConfigError`.
+    """
+    return parse_duration(duration, setting) if isinstance(duration, str | timedelta) else duration
+
+
+def parse_duration(duration: str | float | timedelta, what: str = "duration") -> float:
+    """Return a duration in seconds, from a number of seconds, a `timedelta`, or a string such as
+    "5s", "250ms", "2 min", "1h30m" and the "PT5S" of ISO 8601.
 
     Raises `ConfigError` for any other value, or for less than zero; `what` is the setting that the
     error names.
     """
     if isinstance(duration, str):
         return _seconds(duration, what)
+    if isinstance(duration, timedelta):
+        duration = duration.total_seconds()
     if isinstance(duration, bool) or not isinstance(duration, int | float):
         raise ConfigError(f'{what}={duration!r}: expected seconds, or a string such as "250ms"')
     if not (duration >= 0 and math.isfinite(duration)):

@@ -198,8 +198,8 @@ async def test_arguments_that_make_no_sense_are_named(node: MeshNode) -> None:
     async with router_to(node) as router:
         with pytest.raises(ConfigError, match="hash_key=5"):
             await router.call("echo", hash_key=5)  # type: ignore[arg-type]
-        with pytest.raises(ConfigError, match="timeout='5s'"):
-            await router.call("echo", timeout="5s")  # type: ignore[arg-type]
+        with pytest.raises(ConfigError, match="timeout='soon'"):
+            await router.call("echo", timeout="soon")
         for key in (5, ""):
             with pytest.raises(ConfigError, match=f"idempotency_key={key!r}"):
                 await router.call("echo", idempotency_key=key)  # type: ignore[arg-type]

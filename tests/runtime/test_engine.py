@@ -615,7 +615,7 @@ def test_a_setting_out_of_range_is_refused_by_name(settings: Any, name: str) -> 
     ("options", "name"),
     [
         ({"timeout": -1}, "timeout"),
-        ({"timeout": "5s"}, "timeout"),
+        ({"timeout": "soon"}, "timeout"),
         ({"priority": "urgent"}, "priority"),
         ({"priority": None}, "priority"),
         ({"isolation": "fork"}, "isolation"),
@@ -722,7 +722,7 @@ async def test_a_task_that_a_flow_left_behind_is_no_parent() -> None:
         {"priority": [1]},
         {"priority": "urgent"},
         {"isolation": ["thread"]},
-        {"timeout": "5s"},
+        {"timeout": "soon"},
     ],
     ids=str,
 )

@@ -20,6 +20,7 @@ from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
 from holon_actors.flows.combinators.sharing import ResultStore, StoredBody
 from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
@@ -27,7 +28,6 @@ from holon_actors.flows.resources import OVERRIDES
 from holon_actors.flows.running import current_caller, current_step, shared_step
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.typed_values.setting_checks import (
-    check_finite_seconds,
     check_integer,
     invalid_setting,
 )
@@ -213,35 +213,35 @@ class MemoizeBody(Body):
 def memoize(
     f: F,
     key: Callable[..., Hashable] | None = None,
-    ttl: float | None = None,
+    ttl: Duration | None = None,
     max_size: int | None = 1024,
 ) -> F: ...
 @overload
 def memoize(
     f: AsyncFunctionOf[A, B],
     key: Callable[..., Hashable] | None = None,
-    ttl: float | None = None,
+    ttl: Duration | None = None,
     max_size: int | None = 1024,
 ) -> AsyncFlow[A, B]: ...
 @overload
 def memoize(
     f: FunctionOf[A, B],
     key: Callable[..., Hashable] | None = None,
-    ttl: float | None = None,
+    ttl: Duration | None = None,
     max_size: int | None = 1024,
 ) -> SyncFlow[A, B]: ...
 @overload
 def memoize(
     f: Callable[..., Any],
     key: Callable[..., Hashable] | None = None,
-    ttl: float | None = None,
+    ttl: Duration | None = None,
     *,
     store: ResultStore,
 ) -> AsyncFlow[Any, Any]: ...
 def memoize(
     f: Callable[..., Any],
     key: Callable[..., Hashable] | None = None,
-    ttl: float | None = None,
+    ttl: Duration | None = None,
     max_size: int | None = 1024,
     store: ResultStore | None = None,
 ) -> Any:
@@ -256,7 +256,7 @@ def memoize(
         key: a function that computes the cache key from the input; an input with several values is
             passed as several arguments. By default the key is the input itself with its type, which
             may contain lists, dicts and sets.
-        ttl: how long a result is cached, in seconds; None for no limit.
+        ttl: how long a result is cached, such as 60 or "1min"; None for no limit.
         max_size: the maximum number of cached results; the least recently used is evicted first.
             None for no limit.
         store: a cache that all replicas of your program share, such as a `RedisStore`, instead of
@@ -272,7 +272,7 @@ def memoize(
     if key is not None and not callable(key):
         raise invalid_setting("memoize(key)", key, "a callable")
     if ttl is not None:
-        check_finite_seconds("memoize(ttl)", ttl)
+        ttl = seconds_of("memoize(ttl)", ttl)
     if max_size is not None:
         check_integer("memoize(max_size)", max_size, 1)
     if store is not None:

@@ -19,11 +19,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.running import current_caller, current_execution
-from holon_actors.typed_values.setting_checks import check_finite_seconds, check_integer
+from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
     from asyncio import Event, Lock
@@ -135,12 +136,12 @@ class DebounceBody(PacedBody):
 
 
 @overload
-def debounce(f: Flow[A, B], seconds: float) -> AsyncFlow[A, B]: ...
+def debounce(f: Flow[A, B], seconds: Duration) -> AsyncFlow[A, B]: ...
 @overload
-def debounce(f: AsyncFunctionOf[A, B], seconds: float) -> AsyncFlow[A, B]: ...
+def debounce(f: AsyncFunctionOf[A, B], seconds: Duration) -> AsyncFlow[A, B]: ...
 @overload
-def debounce(f: FunctionOf[A, B], seconds: float) -> AsyncFlow[A, B]: ...
-def debounce(f: Callable[..., Any], seconds: float) -> Any:
+def debounce(f: FunctionOf[A, B], seconds: Duration) -> AsyncFlow[A, B]: ...
+def debounce(f: Callable[..., Any], seconds: Duration) -> Any:
     """Run `f` once for a burst of calls, on the input of the last call, when no further call has
     arrived for `seconds`. The flow is always async.
 
@@ -156,7 +157,7 @@ def debounce(f: Callable[..., Any], seconds: float) -> Any:
         ConfigError: `seconds` is not positive.
         NotAFlow: `f` is not callable.
     """
-    return build(DebounceBody(to_flow(f), check_finite_seconds("debounce(seconds)", seconds)))
+    return build(DebounceBody(to_flow(f), float(seconds_of("debounce(seconds)", seconds))))
 
 
 class TurnStore(Protocol):
@@ -243,12 +244,12 @@ class ThrottleBody(PacedBody):
 
 
 @overload
-def throttle(f: Flow[A, B], seconds: float) -> AsyncFlow[A, B]: ...
+def throttle(f: Flow[A, B], seconds: Duration) -> AsyncFlow[A, B]: ...
 @overload
-def throttle(f: AsyncFunctionOf[A, B], seconds: float) -> AsyncFlow[A, B]: ...
+def throttle(f: AsyncFunctionOf[A, B], seconds: Duration) -> AsyncFlow[A, B]: ...
 @overload
-def throttle(f: FunctionOf[A, B], seconds: float) -> AsyncFlow[A, B]: ...
-def throttle(f: Callable[..., Any], seconds: float) -> Any:
+def throttle(f: FunctionOf[A, B], seconds: Duration) -> AsyncFlow[A, B]: ...
+def throttle(f: Callable[..., Any], seconds: Duration) -> Any:
     """Start `f` at most once every `seconds`. No call is dropped. The flow is always async.
 
     A call that arrives too early waits; waiting calls start in the order of their arrival, and a
@@ -263,7 +264,7 @@ def throttle(f: Callable[..., Any], seconds: float) -> Any:
         ConfigError: `seconds` is not positive.
         NotAFlow: `f` is not callable.
     """
-    return build(ThrottleBody(to_flow(f), check_finite_seconds("throttle(seconds)", seconds)))
+    return build(ThrottleBody(to_flow(f), float(seconds_of("throttle(seconds)", seconds))))
 
 
 class _Batch:
@@ -410,12 +411,12 @@ def _list_of(label: str, outputs: Any, count: int) -> list[Any]:
 
 
 @overload
-def batch(f: Flow[list[A], list[B]], size: int, delay: float) -> AsyncFlow[A, B]: ...
+def batch(f: Flow[list[A], list[B]], size: int, delay: Duration) -> AsyncFlow[A, B]: ...
 @overload
-def batch(f: AsyncFunctionOf[list[A], list[B]], size: int, delay: float) -> AsyncFlow[A, B]: ...
+def batch(f: AsyncFunctionOf[list[A], list[B]], size: int, delay: Duration) -> AsyncFlow[A, B]: ...
 @overload
-def batch(f: FunctionOf[list[A], list[B]], size: int, delay: float) -> AsyncFlow[A, B]: ...
-def batch(f: Callable[..., Any], size: int, delay: float) -> Any:
+def batch(f: FunctionOf[list[A], list[B]], size: int, delay: Duration) -> AsyncFlow[A, B]: ...
+def batch(f: Callable[..., Any], size: int, delay: Duration) -> Any:
     """Collect the inputs of several calls and run `f` once on a list of them. The flow is always
     async.
 
@@ -432,7 +433,7 @@ def batch(f: Callable[..., Any], size: int, delay: float) -> Any:
         f: a flow or function that takes a list of inputs and returns a list of as many results, in
             the same order.
         size: the largest number of inputs in a batch.
-        delay: the longest time that an input waits for others, in seconds; may be 0.
+        delay: the longest time that an input waits for others; may be 0.
 
     Raises:
         ConfigError: `size` is less than 1 or `delay` less than zero.
@@ -441,6 +442,5 @@ def batch(f: Callable[..., Any], size: int, delay: float) -> Any:
             inputs.
     """
     check_integer("batch(size)", size, 1)
-    return build(
-        BatchBody(to_flow(f), size, check_finite_seconds("batch(delay)", delay, zero=True))
-    )
+    delay_s = float(seconds_of("batch(delay)", delay, zero=True))
+    return build(BatchBody(to_flow(f), size, delay_s))

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
 from holon_actors.errors import HolonError
+from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.metrics import read_consumer
@@ -21,6 +22,7 @@ from holon_actors.serving import Catalog, IdempotencyStore
 from holon_actors.serving.jobs import jobs_at
 from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, check_first_start, flow_server
 from holon_actors.telemetry.metric_values import Readings
+from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
@@ -150,16 +152,18 @@ class Consumer(FlowServing):
         """
         return None if self._session is None else self._session.source.lag
 
-    async def run(self, drain_timeout: float | None = None) -> int:
+    async def run(self, drain_timeout: Duration | None = None) -> int:
         """Start, consume until SIGTERM or Ctrl-C, then drain and stop. Returns the result of
         `drain`. A second signal interrupts the drain.
         """
         return await super().run(self._drain_s(drain_timeout))
 
-    def _drain_s(self, given: float | None) -> float:
-        return max(DRAIN_S, self._settings.grace_s) if given is None else given
+    def _drain_s(self, given: Duration | None) -> float:
+        if given is None:
+            return max(DRAIN_S, self._settings.grace_s)
+        return to_seconds("drain(timeout)", given)
 
-    async def drain(self, timeout: float | None = None) -> int:
+    async def drain(self, timeout: Duration | None = None) -> int:
         """Stop reading, and wait up to `timeout` seconds for the messages in flight: by default the
         flow's time limit plus 5 seconds, and at least 30. Returns the number of messages that were
         abandoned; the broker redelivers them.

@@ -9,6 +9,7 @@ from typing import Any, Literal
 from holon_actors.errors import ConfigError, ResultNotJson
 from holon_actors.flows import Flow
 from holon_actors.flows import flow as make_flow
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.result_type import result_encoder
 from holon_actors.flows.stages import is_durable
@@ -20,7 +21,7 @@ from holon_actors.serving.jobs import job_id_of
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
-from holon_actors.typed_values.units import parse_duration
+from holon_actors.typed_values.units import parse_duration, to_seconds
 
 __all__ = ["ConsumerSettings", "FormatName", "warn_of_own_letters"]
 
@@ -63,7 +64,7 @@ class ConsumerSettings:
         format: FormatName,  # noqa: A002  # the name that users know
         concurrency: int,
         max_attempts: int,
-        timeout: float,
+        timeout: Duration,
         priority: Any,
         output: str | None,
         letters: str | None,
@@ -74,6 +75,7 @@ class ConsumerSettings:
         """Check the arguments of a consumer. Raises `ConfigError` that names the one."""
         check_integer(f"{owner}(concurrency)", concurrency, 1)
         check_integer(f"{owner}(max_attempts)", max_attempts, 1)
+        timeout = to_seconds("timeout", timeout)
         check_seconds("timeout", timeout)
         level_of(priority)
         if format not in _FORMATS:

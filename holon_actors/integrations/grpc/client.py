@@ -7,12 +7,14 @@ from collections.abc import AsyncGenerator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import MissingExtra
+from holon_actors.flows.durations import Duration
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.serving import Code, StreamNeeded
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
+from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     import grpc
@@ -65,12 +67,13 @@ class GrpcClient(ClosedByBlock):
         flow: str,
         data: Any = None,
         *,
-        timeout: float = TIMEOUT_S,
+        timeout: Duration = TIMEOUT_S,
         idempotency_key: str | None = None,
     ) -> Any:
         """Return the result of a flow. Raises `GrpcCallError`, or its subclasses `GrpcCallTimeout`
         and `GrpcServerUnreachable`.
         """
+        timeout = to_seconds("timeout", timeout)
         ends = asyncio.get_running_loop().time() + timeout
         with self._service.errors_of(flow):
             for attempt in range(1, _ATTEMPTS + 1):
@@ -86,9 +89,10 @@ class GrpcClient(ClosedByBlock):
         raise AssertionError("the last attempt raises its error")
 
     async def stream(
-        self, flow: str, data: Any = None, *, timeout: float = TIMEOUT_S
+        self, flow: str, data: Any = None, *, timeout: Duration = TIMEOUT_S
     ) -> AsyncGenerator[Any, None]:
         """Yield the items of a generator flow. Raises the same errors as `call`."""
+        timeout = to_seconds("timeout", timeout)
         ends = asyncio.get_running_loop().time() + timeout
         with self._service.errors_of(flow):
             for attempt in range(1, _ATTEMPTS + 1):

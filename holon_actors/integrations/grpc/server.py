@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holon_transports import EndpointInUse
 
 from holon_actors.errors import MissingExtra
+from holon_actors.flows.durations import Duration
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.runtime import Engine
 from holon_actors.serving import (
@@ -33,7 +34,7 @@ from holon_actors.serving.lifecycle import (
 from holon_actors.serving.server import STREAMS_MAX
 from holon_actors.serving.shield import whole
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
-from holon_actors.typed_values.units import parse_duration, parse_size
+from holon_actors.typed_values.units import parse_duration, parse_size, to_seconds
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
@@ -65,10 +66,10 @@ class KeepAlive:
     Raises `ConfigError` if a value is invalid.
     """
 
-    interval: float | str = "2h"
-    timeout: float | str = "20s"
-    min_client_interval: float | str = "10s"
-    max_connection_age: float | str | None = None
+    interval: Duration = "2h"
+    timeout: Duration = "20s"
+    min_client_interval: Duration = "10s"
+    max_connection_age: Duration | None = None
 
     def __post_init__(self) -> None:
         self._options()
@@ -112,7 +113,7 @@ class GrpcServer(FlowServing):
       caller can only ask for less. Without it, a call that has no deadline gets 30 seconds.
     - `max_streams`: how many streams may be open. They do not count against the engine's limit.
     - `keepalive`: see `KeepAlive`.
-    - `drain_delay`: for how many seconds a draining server still accepts calls after its health
+    - `drain_delay`: for how long a draining server still accepts calls after its health
       checks report the shutdown.
 
     Raises `MissingExtra` without grpcio, and `ConfigError` for a name that is invalid in gRPC, for
@@ -133,10 +134,10 @@ class GrpcServer(FlowServing):
         max_body: int | str = "4MiB",
         idempotency_store: IdempotencyStore | None = None,
         tokens: Collection[str] = (),
-        drain_delay: float = 0.0,
+        drain_delay: Duration = 0.0,
         authenticate: Callable[..., Any] | None = None,
         lock: str | os.PathLike[str] | None = None,
-        timeout: float | str | None = None,
+        timeout: Duration | None = None,
         max_streams: int = STREAMS_MAX,
         keepalive: KeepAlive | None = None,
         store: StoreSetting | None = None,
@@ -162,6 +163,7 @@ class GrpcServer(FlowServing):
         self._credentials = credentials
         self._store = idempotency_store
         self._tokens = BearerTokens(tokens)
+        drain_delay = to_seconds("drain_delay", drain_delay)
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
         self._methods = Methods(service, self._catalog, lock)  # last, as it may write the lock

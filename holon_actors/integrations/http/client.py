@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.http.errors import (
@@ -23,6 +24,7 @@ from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.served_values import served_json, served_plain
+from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     import ssl
@@ -132,7 +134,7 @@ class HttpClient(ClosedByBlock):
         path: str,
         data: Any = None,
         *,
-        timeout: float = TIMEOUT_S,
+        timeout: Duration = TIMEOUT_S,
         idempotency_key: str | None = None,
         again: bool = True,
     ) -> Any:
@@ -153,7 +155,7 @@ class HttpClient(ClosedByBlock):
             is_job = response.status == 202 and "/jobs/" in response.headers.get("Location", "")
             return _Job(value) if is_job and isinstance(value, dict) and "id" in value else value
 
-        request = _Request(path, data, timeout, idempotency_key, again)
+        request = _Request(path, data, to_seconds("timeout", timeout), idempotency_key, again)
         found = await self._answered(request, read)
         return await self._result_of(request, found.fields) if isinstance(found, _Job) else found
 
@@ -177,7 +179,7 @@ class HttpClient(ClosedByBlock):
         return job["result"]
 
     async def stream(
-        self, path: str, data: Any = None, *, timeout: float = TIMEOUT_S, again: bool = True
+        self, path: str, data: Any = None, *, timeout: Duration = TIMEOUT_S, again: bool = True
     ) -> AsyncGenerator[Any, None]:
         """Yield the items of a generator flow as they arrive. The timeout covers the whole stream.
 
@@ -190,7 +192,7 @@ class HttpClient(ClosedByBlock):
             return response
 
         # Among lines of JSON, an error would look like an item, and a lost end like the end.
-        request = _Request(path, data, timeout, None, again, accept=_EVENTS)
+        request = _Request(path, data, to_seconds("timeout", timeout), None, again, accept=_EVENTS)
         response = await self._answered(request, begun)
         events = EventReader()
         try:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from holon_transports import EndpointInUse
 
 from holon_actors.errors import MissingExtra
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.app import FlowApp
 from holon_actors.integrations.http.asgi_shell import asgi_app
@@ -38,7 +39,7 @@ from holon_actors.serving.lifecycle import (
 from holon_actors.serving.server import STREAMS_MAX
 from holon_actors.serving.shield import whole
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
-from holon_actors.typed_values.units import parse_duration, parse_size
+from holon_actors.typed_values.units import parse_duration, parse_size, to_seconds
 
 if TYPE_CHECKING:
     import ssl
@@ -77,7 +78,7 @@ class HttpServer(FlowServing):
     - `root_path`: the path below which a reverse proxy has the server, such as "/api".
     - `trusted_proxies`: the addresses or networks whose forwarded headers count, or "*".
     - `access_log`: log each request to `holon_actors.access`.
-    - `drain_delay`: for how many seconds a draining server still accepts calls. `/readyz` already
+    - `drain_delay`: for how long a draining server still accepts calls. `/readyz` already
       returns 503, which load balancers take a while to notice.
 
     Raises `ConfigError` if two routes collide, or if no parameter takes a field of a path.
@@ -94,17 +95,17 @@ class HttpServer(FlowServing):
         host: str = "127.0.0.1",
         engine: Engine | None = None,
         max_body: int | str = "1MB",
-        max_timeout: float | str = "10min",
+        max_timeout: Duration = "10min",
         idempotency_store: IdempotencyStore | None = None,
         tls: ssl.SSLContext | None = None,
         tokens: Collection[str] = (),
         cors: Collection[str] = (),
         access_log: bool = False,
-        drain_delay: float = 0.0,
+        drain_delay: Duration = 0.0,
         title: str = "Holon",
         version: str = "1",
         authenticate: Callable[..., Any] | None = None,
-        timeout: float | str | None = None,
+        timeout: Duration | None = None,
         max_streams: int = STREAMS_MAX,
         root_path: str = "",
         trusted_proxies: Collection[str] = (),
@@ -129,6 +130,7 @@ class HttpServer(FlowServing):
         if store is not None:
             check_routes(self._routes)
         self._memory: MemoryStore | None = None
+        drain_delay = to_seconds("drain_delay", drain_delay)
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
         self._tls = tls
@@ -323,7 +325,7 @@ class HttpServer(FlowServing):
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{'http' if self._tls is None else 'https'}://{host}:{self.port}"
 
-    async def drain(self, timeout: float = DRAIN_S) -> int:
+    async def drain(self, timeout: Duration = DRAIN_S) -> int:
         """Stop accepting calls after `drain_delay` seconds, and wait up to `timeout` seconds for
         the calls in flight. Returns the number of calls that had to be cancelled.
         """

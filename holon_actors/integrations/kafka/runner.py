@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Literal
 
 from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.settings import (
     ConsumerSettings,
@@ -39,7 +40,7 @@ class KafkaRunner(Consumer):
       are then committed together.
     - `format`: the format of values and results: "json", "msgpack" or "bytes".
     - `concurrency`: the number of records that are processed concurrently.
-    - `timeout`: the flow's time limit, in seconds. A rebalance or a stop waits that long for it.
+    - `timeout`: the flow's time limit, such as "30s". A rebalance or a stop waits that long for it.
     - `client`: aiokafka settings, such as those for a login.
     - `engine`: runs the flow. By default the runner creates one. `priority` applies to a shared
       engine.
@@ -61,7 +62,7 @@ class KafkaRunner(Consumer):
         format: FormatName = "json",  # noqa: A002  # the name that users expect
         concurrency: int = 10,
         max_attempts: int = 5,
-        timeout: float = 30.0,
+        timeout: Duration = 30.0,
         client: Mapping[str, Any] | None = None,
         engine: Engine | None = None,
         priority: PriorityLevel = "normal",

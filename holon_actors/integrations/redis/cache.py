@@ -6,6 +6,7 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
+from holon_actors.flows.durations import Duration
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.redis.store import RedisStore
 
@@ -17,7 +18,7 @@ class RedisCache(ClosedByBlock):
     RedisCache(url=url).wrap(f)`.
     """
 
-    def __init__(self, *, url: str, ttl: float | None = None) -> None:
+    def __init__(self, *, url: str, ttl: Duration | None = None) -> None:
         self.store = RedisStore(url)
         self._ttl = ttl
 

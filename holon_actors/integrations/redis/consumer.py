@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.settings import (
     ConsumerSettings,
@@ -19,6 +20,7 @@ from holon_actors.integrations.redis.stream import retry_stream
 from holon_actors.runtime import Engine, PriorityLevel
 from holon_actors.serving import IdempotencyStore
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
+from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
@@ -39,7 +41,7 @@ class RedisStreamConsumer(Consumer):
       deletes the oldest one, even if nobody has read it. By default there is no limit.
     - `format`: the format of inputs and results: "json", "msgpack" or "bytes".
     - `concurrency`: the number of entries that are processed concurrently.
-    - `timeout`: the flow's time limit, in seconds.
+    - `timeout`: the flow's time limit, such as 30 or "30s".
     - `engine`: runs the flow. By default the consumer creates one. `priority` applies to a shared
       engine.
     - `idempotency_store`: for entries with an `idempotency-key` field; in memory by default.
@@ -62,14 +64,15 @@ class RedisStreamConsumer(Consumer):
         format: FormatName = "json",  # noqa: A002  # the name that users expect
         max_attempts: int = 5,
         max_deliveries: int | None = None,
-        min_idle: float = 30.0,
+        min_idle: Duration = 30.0,
         concurrency: int = 10,
-        timeout: float = 30.0,
+        timeout: Duration = 30.0,
         engine: Engine | None = None,
         priority: PriorityLevel = "normal",
         idempotency_store: IdempotencyStore | None = None,
         store: StoreSetting | None = None,
     ) -> None:
+        min_idle = to_seconds("min_idle", min_idle)
         check_seconds("min_idle", min_idle)
         _check_maxlen("output", output, output_maxlen)
         _check_maxlen("dlq", dlq, dlq_maxlen)

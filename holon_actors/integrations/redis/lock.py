@@ -10,6 +10,7 @@ from types import TracebackType
 
 from holon_actors import errors
 from holon_actors.errors import ConfigError
+from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis.connection import connect, disconnect, is_outage
 from holon_actors.integrations.redis.eviction import LOCKS, eviction_check
@@ -18,6 +19,7 @@ from holon_actors.integrations.redis.scripts import LOCK, RENEW
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.typed_values.setting_checks import check_seconds
+from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["LockLost", "RedisLock"]
@@ -43,7 +45,8 @@ class RedisLock:
     lock may have expired: the block is cancelled and raises `LockLost`.
     """
 
-    def __init__(self, *, url: str, name: str, ttl: float = 10.0) -> None:
+    def __init__(self, *, url: str, name: str, ttl: Duration = 10.0) -> None:
+        ttl = to_seconds("ttl", ttl)
         check_seconds("ttl", ttl)
         self._client = connect(url, "RedisLock")
         self._eviction = eviction_check(url, LOCKS)
