@@ -6,9 +6,9 @@
 
     Simulation(seed=7).run(scenario)
 
-The seed decides the order in which actors, tasks and timers run: the same seed always gives the
-same run. Without `faults` there are no faults. Trying many seeds and shrinking a failing run is the
-task of `explore`.
+The seed decides the order in which actors, tasks and timers run: on one version of Python, the same
+seed gives the same run. Without `faults` there are no faults. Trying many seeds and shrinking a
+failing run is the task of `explore`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ class Simulation:
     """A simulated run of a cluster. Can be used once.
 
     Args:
-        seed: Decides all random choices. The same seed gives the same run.
+        seed: Decides all random choices. The same seed gives the same run on the same version of
+            Python.
         strategy: Chooses the next callback among those that are ready. "random" picks any, "pct"
             gives random priorities and changes them `depth - 1` times within `steps` steps
             (probabilistic concurrency testing; finds bugs that need a few ordering constraints),

@@ -1,5 +1,5 @@
-"""The output of a failure repeats it in another process, and a seed gives the same run
-everywhere.
+"""The output of a failure repeats it in another process, and a seed gives the same run in every
+process. Without durable jobs, it also does on every version of Python.
 """
 
 from __future__ import annotations
@@ -289,3 +289,21 @@ def test_everything_runs_the_same_on_every_python_and_hash_seed(version: str, he
     assert len(here) > 50_000
     there = interpreter(version, needs="holon_actors.testing, pydantic, pytest")
     assert output(there, PROGRAM, hash_seed=4711) == here
+
+
+DURABLE_PROGRAM = """
+from holon_actors.testing import Simulation
+from tests.durable.simulation.jobs import random_jobs
+for seed in range(3):
+    simulation = Simulation(seed)
+    simulation.run(random_jobs)
+    print(simulation.fingerprint())
+"""
+
+
+@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
+def test_durable_jobs_run_the_same_with_every_hash_seed_on_one_python(version: str) -> None:
+    python = interpreter(version, needs="holon_actors.testing, holon_actors.durable, pytest")
+    first, second = (output(python, DURABLE_PROGRAM, hash_seed=seed) for seed in (0, 4711))
+    assert len(first.split()) == 3
+    assert first == second
