@@ -131,4 +131,5 @@ def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
 def test_the_image_in_the_deployment_files_has_the_version_of_the_package():
     docs, version = REPOSITORY / "docs", holon_actors.__version__
     assert set(re.findall(r"/holon:(\S+)", (docs / "deploy.md").read_text())) == {version}
-    assert f'newTag: "{version}"' in (docs / "deploy/kubernetes/kustomization.yaml").read_text()
+    files = "".join(path.read_text() for path in (docs / "deploy").rglob("*.yaml"))
+    assert set(re.findall(r'newTag: "(.+)"', files)) == {version}
