@@ -1,6 +1,8 @@
 """The pages of the manual, block by block, and what belongs into their blocks.
 
-A comment above a block says where its text is from, or how it is run:
+A page is the README, or any Markdown file below `docs/` except the generated reference. A comment
+above a block says where its text is from, or how it is run. Its paths start at the top of the
+repository, wherever the page is:
 
 - `<!-- FILE -->`: an excerpt of a file;
 - `<!-- output of FILE -->`: all that a program prints;
@@ -25,7 +27,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 REPOSITORY = Path(__file__).parents[2]
-PAGES = [REPOSITORY / "README.md", *sorted((REPOSITORY / "docs").glob("*.md"))]
+DOCS = REPOSITORY / "docs"
+PAGES = [
+    REPOSITORY / "README.md",
+    *sorted(path for path in DOCS.rglob("*.md") if not path.is_relative_to(DOCS / "reference")),
+]
 
 _BLOCK = re.compile(
     r"^(?:<!-- (?P<source>.+?) -->\n)?```(?P<language>\w+)\n(?P<text>.*?)^```$",
@@ -35,8 +41,15 @@ _OUTPUT = re.compile(r"output of (\S+)(?: until (.+))?")
 _SAVED = re.compile(r"save as (\S+)")
 
 
+def page_name(path: Path) -> str:
+    """Return a name that no other page has, such as "docs/how-to/deploy.md"."""
+    return path.relative_to(REPOSITORY).as_posix()
+
+
 class Block(NamedTuple):
-    """A block of code: its page, its place there, the comment above it, its language and text."""
+    """A block of code: the name of its page, its place there, the comment above it, its language
+    and text.
+    """
 
     page: str
     number: int
@@ -58,9 +71,13 @@ class Block(NamedTuple):
 
 def blocks() -> list[Block]:
     """All blocks of all pages."""
+    return [block for path in PAGES for block in _blocks_of(path)]
+
+
+def _blocks_of(path: Path) -> list[Block]:
+    name = page_name(path)
     return [
-        Block(path.name, number, found["source"] or "", found["language"], found["text"])
-        for path in PAGES
+        Block(name, number, found["source"] or "", found["language"], found["text"])
         for number, found in enumerate(_BLOCK.finditer(path.read_text()))
     ]
 
@@ -98,12 +115,9 @@ def refresh() -> None:
     from tests.examples.shell import refreshed
 
     for path in PAGES:
-        texts = {
-            block.number: shown(block.source)
-            for block in blocks()
-            if block.page == path.name and block.output_of
-        }
-        texts |= refreshed([block for block in blocks() if block.page == path.name])
+        page = _blocks_of(path)
+        texts = {block.number: shown(block.source) for block in page if block.output_of}
+        texts |= refreshed(page)
         numbers = iter(range(sys.maxsize))
 
         def fresh(found: re.Match[str], texts=texts, numbers=numbers) -> str:  # type: ignore[no-untyped-def]

@@ -6,11 +6,12 @@ import ast
 import asyncio
 import inspect
 import itertools
+import re
 import sys
 
 import pytest
 
-from tests.examples.pages import PAGES, REPOSITORY, blocks, printed_by, shown
+from tests.examples.pages import PAGES, REPOSITORY, blocks, page_name, printed_by, shown
 from tests.examples.shell import CODE, ran
 from tests.support.type_check import type_check
 
@@ -44,8 +45,8 @@ def test_the_snippets_pass_a_type_check(tmp_path):
     untyped = "# mypy: allow-untyped-defs, allow-incomplete-defs, allow-untyped-calls\n"
     files = []
     for number, block in enumerate(SNIPPETS):
-        name = f"{block.page.removesuffix('.md').replace('-', '_').lower()}_{number}.py"
-        files.append(tmp_path / name)
+        page = re.sub(r"\W", "_", block.page.removesuffix(".md")).lower()
+        files.append(tmp_path / f"{page}_{number}.py")
         files[-1].write_text(untyped + block.text)
     checked = type_check(*files)
     assert checked.returncode == 0, checked.stdout
@@ -57,7 +58,7 @@ def test_an_output_is_what_the_program_prints(block):
     assert up_to_date, f"{named(block)} is out of date: make pages"
 
 
-@pytest.mark.parametrize("page", [path.name for path in PAGES])
+@pytest.mark.parametrize("page", [page_name(path) for path in PAGES])
 def test_the_commands_of_a_page_do_what_it_shows(page):
     results = list(ran([block for block in BLOCKS if block.page == page]))
     for each, after in itertools.zip_longest(results, results[1:]):

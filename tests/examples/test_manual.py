@@ -10,7 +10,7 @@ import pytest
 
 import holon_actors
 from tests.examples import reference
-from tests.examples.pages import PAGES, REPOSITORY, blocks
+from tests.examples.pages import PAGES, REPOSITORY, blocks, page_name
 from tests.examples.shell import commands
 
 BLOCKS = blocks()
@@ -22,7 +22,7 @@ ALL_PAGES = [
     *(REPOSITORY / name for name in ("ARCHITECTURE.md", "CONTRIBUTING.md", "benchmarks/README.md")),
 ]
 
-# What a reader searches for, and the pages that must have it in a heading.
+# What a reader searches for, and the pages below `docs/` that must have it in a heading.
 TERMS = {
     "backpressure": ("actors.md", "engine.md", "serving.md"),
     "graceful shutdown": ("actors.md", "engine.md", "serving.md"),
@@ -36,10 +36,6 @@ TERMS = {
 
 def named(block):
     return f"{block.page}[{block.number}]"
-
-
-def relative(path):
-    return str(path.relative_to(REPOSITORY))
 
 
 @cache
@@ -69,7 +65,7 @@ def test_commands_with_a_test_of_their_own_are_in_it(block):
         assert command.line.split()[1] in test
 
 
-@pytest.mark.parametrize("path", PAGES, ids=lambda path: path.name)
+@pytest.mark.parametrize("path", PAGES, ids=page_name)
 def test_commands_are_in_blocks_that_are_run(path):
     fences = re.findall(r"^```(.*)\n(.*?)^```$", path.read_text(), re.MULTILINE | re.DOTALL)
     for language, text in fences:
@@ -77,7 +73,7 @@ def test_commands_are_in_blocks_that_are_run(path):
         assert language == "console" or not text.startswith("$ "), text
 
 
-@pytest.mark.parametrize("path", ALL_PAGES, ids=relative)
+@pytest.mark.parametrize("path", ALL_PAGES, ids=page_name)
 def test_links_lead_somewhere(path):
     broken = []
     for link, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", prose(path)):
@@ -87,18 +83,18 @@ def test_links_lead_somewhere(path):
     assert broken == []
 
 
-@pytest.mark.parametrize("path", ALL_PAGES, ids=relative)
+@pytest.mark.parametrize("path", ALL_PAGES, ids=page_name)
 def test_lines_have_at_most_120_columns(path):
     assert [line for line in path.read_text().splitlines() if len(line) > 120] == []
 
 
 @pytest.mark.parametrize(("term", "pages"), TERMS.items())
 def test_a_term_of_the_field_is_a_heading_of_the_pages_that_explain_it(term, pages):
-    found = [path.name for path in PAGES if any(term in heading for heading in headings(path))]
-    assert set(pages) <= set(found)
+    found = [path for path in PAGES if any(term in heading for heading in headings(path))]
+    assert {REPOSITORY / "docs" / page for page in pages} <= set(found)
 
 
-@pytest.mark.parametrize("path", PAGES, ids=relative)
+@pytest.mark.parametrize("path", PAGES, ids=page_name)
 def test_a_page_has_no_word_that_the_glossary_replaces(path):
     private = r"\b(?:anew|folders?|processor time|under way|whoever|whole numbers?|ways in)\b"
     assert re.findall(private, prose(path), re.IGNORECASE) == []

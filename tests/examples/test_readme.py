@@ -6,10 +6,9 @@ import re
 
 import pytest
 
-from tests.examples.pages import REPOSITORY
+from tests.examples.pages import DOCS, PAGES, REPOSITORY
 
 README = (REPOSITORY / "README.md").read_text()
-DOCS = REPOSITORY / "docs"
 
 
 def test_its_first_screen_runs_serves_and_spreads_one_flow():
@@ -21,9 +20,8 @@ def test_its_first_screen_runs_serves_and_spreads_one_flow():
 
 def test_its_table_names_every_page_of_the_manual():
     rows = re.findall(r"^\| \[.+?\]\(docs/(.+?)\) \| .+ \|$", README, re.MULTILINE)
-    assert sorted(rows) == sorted(
-        [*(path.name for path in DOCS.glob("*.md")), "reference/index.md"]
-    )
+    written = [path.relative_to(DOCS).as_posix() for path in PAGES if path.is_relative_to(DOCS)]
+    assert sorted(rows) == sorted([*written, "reference/index.md"])
 
 
 def test_its_figures_are_those_of_the_page_on_performance():
