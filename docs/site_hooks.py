@@ -12,11 +12,13 @@ from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
+from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[1]
 DOCS = ROOT / "docs"
 
 _LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
+_IMAGE = re.compile(r'(?:(?<= src=")|(?<= srcset="))[^"]+')
 _LANGUAGES = {".py": "python", ".json": "json", ".yaml": "yaml", ".service": "ini"}
 
 
@@ -35,6 +37,17 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
         pending += [each for each in targets - seen if _uri(each).startswith("repository/")]
         seen |= targets
     return files
+
+
+def on_page_markdown(markdown: str, page: Page, files: Files, **_: object) -> str:
+    """Adjust the paths of images in HTML, as MkDocs does only for those in Markdown."""
+
+    def relink(path: re.Match[str]) -> str:
+        uri = posixpath.normpath(posixpath.join(posixpath.dirname(page.file.src_uri), path[0]))
+        image = files.get_file_from_path(uri)
+        return path[0] if image is None else image.url_relative_to(page.file)
+
+    return _IMAGE.sub(relink, markdown)
 
 
 def _uri(path: Path) -> str:
