@@ -8,6 +8,9 @@ theme:
   name: readthedocs
   navigation_depth: 3
 
+extra_css:
+  - site.css
+
 plugins:
   - search
 

@@ -76,7 +76,8 @@ def root(tmp_path):
         (tmp_path / name).write_text(text)
     for name in ("tests/examples", "tests/support"):
         shutil.copytree(REPOSITORY / name, tmp_path / name)
-    shutil.copy(REPOSITORY / "docs/site_hooks.py", tmp_path / "docs")
+    for name in ("docs/site_hooks.py", "docs/site.css"):
+        shutil.copy(REPOSITORY / name, tmp_path / name)
     return tmp_path
 
 
