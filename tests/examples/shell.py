@@ -11,7 +11,8 @@ folder of their own that has a copy of `examples`.
   `<!-- numbers vary -->` above the block makes all numbers alike. A command without output below it
   may print what it likes.
 - Every `127.0.0.1:PORT` and `--port PORT` of the page and of the examples is a free one here.
-- `<!-- run by TEST -->` above a block leaves it to a test of its own; `NOT_RUN` has the rest.
+- `<!-- run by TEST -->` above a block leaves it to a test of its own, whose module lists the whole
+  commands that it runs in `COMMANDS`.
 """
 
 from __future__ import annotations
@@ -41,10 +42,6 @@ from holon_actors.cli.main import cli
 from holon_actors.cli.servers.local_cluster import LocalCluster
 from tests.examples.pages import REPOSITORY, Block
 from tests.support.ports import free_ports
-
-NOT_RUN = {
-    "make test": "it would run itself",
-}
 
 CODE = "echo $?"
 _NOT_THERE_YET = (3, 4)  # no such system or actor; nobody there
@@ -223,7 +220,7 @@ def ran(page: list[Block]) -> Iterator[Ran]:
             if block.language != "console" or block.source.startswith("run by "):
                 continue
             vary = block.source == "numbers vary"
-            shown = [each for each in commands(block.text) if each.line not in NOT_RUN]
+            shown = commands(block.text)
             for command, after in itertools.zip_longest(shown, shown[1:]):
                 code, printed = opened.run(command, after is not None and after.line == CODE)
                 as_shown = not command.output or same(command.output, printed, vary)

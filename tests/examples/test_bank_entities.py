@@ -9,12 +9,15 @@ import pytest
 from tests.examples.pages import REPOSITORY, blocks
 from tests.examples.shell import commands
 
+BANK = "python examples/bank_entities.py"
+COMMANDS = [BANK]
+
 
 @pytest.mark.system
 def test_the_bank_prints_the_balances_that_the_manual_shows():
     (block,) = (each for each in blocks() if each.source.endswith("/test_bank_entities.py"))
     ended = subprocess.run(
-        [sys.executable, "-W", "error", "examples/bank_entities.py"],
+        [sys.executable, "-W", "error", *BANK.split()[1:]],
         cwd=REPOSITORY,
         env=os.environ | {"PYTHONPATH": str(REPOSITORY)},
         capture_output=True,

@@ -20,6 +20,18 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
 
+DEMO = "make demo"
+TEST = "make test"
+COMMANDS = [DEMO, TEST]
+
+
+def recipe_of(command):
+    """Return the arguments that a `make` command passes to Python in its last step."""
+    printed = subprocess.check_output(
+        [*command.split(), "--dry-run", "--no-print-directory", "ARGS="], cwd=REPOSITORY, text=True
+    )
+    return shlex.split(printed.splitlines()[-1])[1:]
+
 
 @pytest.fixture
 def temporary():
@@ -29,11 +41,8 @@ def temporary():
 
 @pytest.fixture
 def demo(temporary):
-    recipe = subprocess.check_output(
-        ["make", "--dry-run", "--no-print-directory", "demo"], cwd=REPOSITORY, text=True
-    )
     with subprocess.Popen(
-        [sys.executable, "-W", "error", *shlex.split(recipe.splitlines()[-1])[1:]],
+        [sys.executable, "-W", "error", *recipe_of(DEMO)],
         cwd=REPOSITORY,
         env=os.environ | {"TMPDIR": str(temporary), "PYTHONPATH": str(REPOSITORY)},
         stdout=subprocess.PIPE,
@@ -60,12 +69,25 @@ def read_until(demo, start):
 
 async def test_the_demo_prints_what_the_readme_shows(demo, temporary):
     (block,) = [block for block in blocks() if block.source.endswith("/test_demo.py")]
-    shown = dict(commands(block.text))["make demo"]
+    shown = dict(commands(block.text))[DEMO]
     printed, errors = demo.communicate()
     assert (demo.returncode, errors) == (0, "")
     assert same(shown, printed, numbers_vary=True), printed
     assert list(temporary.iterdir()) == []
     await until(lambda: not processes_in(temporary))
+
+
+def test_the_command_for_the_tests_runs_them():
+    one_quick_file = "tests/examples/test_readme.py"  # instead of all, which takes minutes
+    ended = subprocess.run(
+        [sys.executable, *recipe_of(TEST), "-n0", "-k", "first_screen", one_quick_file],
+        cwd=REPOSITORY,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    assert "1 passed" in ended.stdout
 
 
 async def test_ctrl_c_leaves_no_process_and_no_file(demo, temporary):

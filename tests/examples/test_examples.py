@@ -18,6 +18,10 @@ from holon_actors.distributed.consensus.machines.key_value import Put
 from holon_actors.flows import load_flow
 
 REPOSITORY = Path(__file__).parents[2]
+
+BANK = "python examples/bank_raft.py"
+COMMANDS = [BANK]  # of the manual
+
 EXAMPLES = REPOSITORY / "examples"
 
 PRINTED = {
@@ -71,7 +75,7 @@ def test_the_town_loses_no_order_when_a_node_is_killed():
 @pytest.mark.system
 def test_the_bank_loses_nothing_when_its_processes_are_killed():
     ended = subprocess.run(
-        [sys.executable, "-W", "error", "examples/bank_raft.py"],
+        [sys.executable, "-W", "error", *BANK.split()[1:]],
         env=os.environ | {"PYTHONPATH": str(REPOSITORY)},
         capture_output=True,
         text=True,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -14,6 +15,9 @@ from tests.examples.pages import REPOSITORY, blocks
 from tests.examples.shell import commands, same, shell
 
 pytestmark = pytest.mark.system
+
+INSTALL = 'pip install "holon-actors @ git+https://REPOSITORY"'
+COMMANDS = [INSTALL]
 
 PACKAGES = {"holon_actors": REPOSITORY, "holon_transports": REPOSITORY / "transports"}
 
@@ -50,7 +54,8 @@ def installed(request, tmp_path):
         (requirement,) = tmp_path.glob("*.whl")
         files = tracked_files("ls-files")
     else:
-        requirement = f"holon-actors @ git+file://localhost{REPOSITORY}"
+        command = INSTALL.replace("https://REPOSITORY", f"file://localhost{REPOSITORY}")
+        requirement = shlex.split(command)[-1]
         files = tracked_files("ls-tree", "-r", "--name-only", "HEAD")
     pip("install", "--no-compile", "--target", tmp_path / "site", requirement)
     return tmp_path / "site", files

@@ -60,9 +60,10 @@ def test_an_excerpt_is_part_of_its_file(block):
 
 @pytest.mark.parametrize("block", TESTED_ELSEWHERE, ids=named)
 def test_commands_with_a_test_of_their_own_are_in_it(block):
-    test = (REPOSITORY / block.source.removeprefix("run by ")).read_text()
-    for command in commands(block.text):
-        assert command.line.split()[1] in test
+    test = import_module(block.source.removeprefix("run by ").removesuffix(".py").replace("/", "."))
+    shown = [command.line for command in commands(block.text)]
+    assert shown
+    assert [line for line in shown if line not in test.COMMANDS] == []
 
 
 @pytest.mark.parametrize("path", PAGES, ids=page_name)

@@ -5,6 +5,7 @@ Nothing is measured here, as that takes minutes.
 
 import re
 import shlex
+import subprocess
 
 import pytest
 
@@ -13,11 +14,15 @@ from benchmarks.table import WORKS
 from tests.examples.pages import REPOSITORY
 
 PAGE = (REPOSITORY / "docs" / "performance.md").read_text()
-COMMANDS = re.findall(r"^\$ python -m benchmarks ?(.*)$", PAGE, re.MULTILINE)
+PROGRAM = "python -m benchmarks"
+BENCHMARKS = re.findall(rf"^\$ ({PROGRAM}(?: .*)?)$", PAGE, re.MULTILINE)
+MAKE = "make bench"
+COMMANDS = [MAKE, *BENCHMARKS]
 
 
-@pytest.mark.parametrize("arguments", COMMANDS)
-def test_a_command_runs_the_benchmarks_that_it_names(arguments, monkeypatch, tmp_path, capsys):
+@pytest.mark.parametrize("command", BENCHMARKS)
+def test_a_command_runs_the_benchmarks_that_it_names(command, monkeypatch, tmp_path, capsys):
+    arguments = command.removeprefix(PROGRAM)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(cli, "measure", lambda *_: 1.0)
     monkeypatch.setattr(cli, "absent", lambda *_: None)
@@ -27,3 +32,11 @@ def test_a_command_runs_the_benchmarks_that_it_names(arguments, monkeypatch, tmp
     for work in WORKS:
         chosen = named is None or work.name in named[1].split(",")
         assert (work.title in printed) == chosen
+
+
+@pytest.mark.system
+def test_make_runs_all_benchmarks():
+    recipe = subprocess.check_output(
+        [*MAKE.split(), "--dry-run", "--no-print-directory", "ARGS="], cwd=REPOSITORY, text=True
+    )
+    assert recipe.strip().endswith(f"/bin/{PROGRAM}")

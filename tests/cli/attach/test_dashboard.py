@@ -13,6 +13,10 @@ import pytest
 from tests.cli.conftest import REPOSITORY
 from tests.support.web import get
 
+SHOP = "python examples/shop.py &"
+DASHBOARD = "holon dashboard shop"
+COMMANDS = [SHOP, DASHBOARD]  # of the manual
+
 
 def started(start_holon, *options):
     """Start a dashboard; returns its process and the line that it prints."""
@@ -43,9 +47,10 @@ def names_in(news):
 
 async def test_the_page_of_the_manual_shows_its_shop(start_holon, environment, runtime_dir):
     environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
-    shop = start_holon(executable_and_args=[sys.executable, REPOSITORY / "examples/shop.py"])
+    _python, program, _background = SHOP.split()
+    shop = start_holon(executable_and_args=[sys.executable, REPOSITORY / program])
     assert await asyncio.to_thread(shop.stdout.readline)
-    process, line = await asyncio.to_thread(started, start_holon, "shop")
+    process, line = await asyncio.to_thread(started, start_holon, *DASHBOARD.split()[2:])
     shown, _, address = line.rpartition(" ")
     assert "shop (pid " in shown
     status, page = await asyncio.to_thread(get, f"{address}/")

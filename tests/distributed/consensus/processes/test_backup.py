@@ -16,10 +16,15 @@ from holon_actors.distributed.consensus.wire.requests import Describe
 from holon_actors.testing import eventually
 from tests.distributed.consensus.processes.cluster import ENVIRONMENT, Processes
 
+FORCE = "holon raft force-new-group raft-data/a a"
+ADD = "holon raft add tcp://127.0.0.1:7501 b tcp://127.0.0.1:7502"
+COMMANDS = [FORCE, ADD]
 
-async def raft(*words: str) -> str:
-    """What `holon raft` prints."""
-    command = [sys.executable, "-m", "holon_actors.cli", "raft", *words]
+
+async def printed_by(line: str, own: dict[str, str]) -> str:
+    """Run a command of the manual, with this test's `own` names and addresses."""
+    words = [own.get(word, word) for word in line.split()[1:]]
+    command = [sys.executable, "-m", "holon_actors.cli", *words]
     process = await asyncio.create_subprocess_exec(
         *command, env=ENVIRONMENT, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
     )
@@ -48,14 +53,19 @@ async def test_a_group_that_has_lost_all_members_comes_back_from_a_copy_of_one_f
         lose_folders(tmp_path)
 
         shutil.copytree(tmp_path / "backup", tmp_path / "m1")
-        said = await raft("force-new-group", str(tmp_path / "m1"), "m1")
+        said = await printed_by(FORCE, {"raft-data/a": str(tmp_path / "m1"), "a": "m1"})
         assert said.startswith("m1 is the only member of raft")
         await processes.start("m1")
         await put(processes, "again")
         for name in ("m0", "m2"):
             await processes.start(name, join=True)
             await until_it_responds(name, addresses[name])  # or it would not catch up in time
-            await raft("add", addresses["m1"], name, addresses[name], "--timeout", "60s")
+            own = {
+                "tcp://127.0.0.1:7501": addresses["m1"],
+                "b": name,
+                "tcp://127.0.0.1:7502": addresses[name],
+            }
+            await printed_by(f"{ADD} --timeout 60s", own)
         await put(processes, "after")
 
         # Now any of them can be spared, also the first one.
