@@ -1,5 +1,6 @@
 """The random tests of durable jobs find bugs in the rules that their guarantees rest on."""
 
+from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.replay.matching import Replay
 from holon_actors.durable.rows import keys
@@ -54,3 +55,19 @@ def test_a_second_start_of_a_step_that_is_not_idempotent_is_found(monkeypatch):
 
     monkeypatch.setattr(Journal, "note_interruptions", forget_the_start)
     assert_found(mutant(random_jobs, leaf="once"), AssertionError, "starts twice", **OPTIONS)
+
+
+def test_an_internal_error_that_only_reaches_the_log_is_found(monkeypatch):
+    def fail_once_per_run(run, program):
+        if not has_failed:
+            has_failed.append(True)
+            raise RuntimeError("a planted bug")
+        run_code(run, program)
+
+    async def scenario(sim):
+        has_failed.clear()
+        await random_jobs(sim, leaf="plain")
+
+    run_code, has_failed = JobRun._run_code, []
+    monkeypatch.setattr(JobRun, "_run_code", fail_once_per_run)
+    assert_found(scenario, AssertionError, "an error was logged.*internal error", **OPTIONS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections import Counter, defaultdict
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,6 +14,9 @@ from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Lease, Record
 from holon_actors.jobs import FINISHED
+
+# The handlers of the random entities reject some stored messages.
+_EXPECTED_ERROR = re.compile(r"is now a dead letter: 'Rejected: rejected #")
 
 
 @dataclass(frozen=True)
@@ -41,11 +45,10 @@ class _StoreOfEngine:
         return await self._store.commit(writes)
 
 
-class Referee(logging.Handler):
+class Referee:
     """Collects violations. It sees the store without delay."""
 
     def __init__(self, sim):
-        super().__init__(logging.ERROR)
         self.sim, self.table = sim, sim.store().table
         self.violations = []
         self.rules = defaultdict(Rules)
@@ -73,17 +76,29 @@ class Referee(logging.Handler):
     def check(self):
         assert not self.violations, self.violations[0]
 
-    def emit(self, record):
-        self.violations.append(f"an error was logged: {self.format(record)}")
-
     @contextmanager
     def watching_the_log(self):
-        log = logging.getLogger("holon_actors.durable")
-        log.addHandler(self)
+        """Take each error that Holon logs as a violation.
+
+        A simulation drops Holon's records with a filter, so a handler would get none. Filters run
+        in order, and this one comes first.
+        """
+        names = [
+            name for name in logging.root.manager.loggerDict if name.startswith("holon_actors")
+        ]
+        loggers = [logging.getLogger(name) for name in names]
+        for logger in loggers:
+            logger.filters.insert(0, self._note_log_record)
         try:
             yield
         finally:
-            log.removeHandler(self)
+            for logger in loggers:
+                logger.removeFilter(self._note_log_record)
+
+    def _note_log_record(self, record):
+        if record.levelno >= logging.ERROR and not _EXPECTED_ERROR.search(record.getMessage()):
+            self.require(False, f"an error was logged: {logging.Formatter().format(record)}")
+        return True
 
     def store(self):
         return _StoreOfEngine(self.sim.store(), self._writers)
