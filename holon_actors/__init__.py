@@ -7,7 +7,7 @@ packages that the API reference lists. A name's module is loaded when you first 
 
 from typing import TYPE_CHECKING
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
     from holon_transports import (

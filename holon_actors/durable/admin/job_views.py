@@ -206,6 +206,7 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
             {
                 "id": lease.engine,
                 "status": status if lease.until > snapshot.now else "expired",
+                "holon": lease.holon_version,
                 "pid": lease.process and lease.process[1],
                 "started_at": lease.started_at,
                 "jobs": count,

@@ -11,11 +11,12 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from holon_actors import __version__
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming import processes
 from holon_actors.durable.connection import Idle, PeriodicTask, Renewal, StoreConnection
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Lease, Peers, keys
+from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
 __all__ = ["Leases"]
@@ -47,7 +48,7 @@ class Leases:
         running_steps: Callable[[], Iterable[str]],
     ) -> None:
         self.engine_id = engine_id
-        self.capabilities: dict[str, Any] = {}  # see `Lease.capabilities`
+        self.capabilities: dict[str, Any] = {HOLON_VERSION: __version__}  # see `Lease.capabilities`
         self.renewal = PeriodicTask("lease", self.renew)
         self.peers = Peers()
         self.lease_s = lease_s

@@ -17,6 +17,7 @@ from holon_actors.durable.rows.entity_layouts import (
 )
 from holon_actors.durable.rows.job_rows import INBOX_MARKERS, JobRows, child_nonce, expiry_of
 from holon_actors.durable.rows.layouts import (
+    HOLON_VERSION,
     Event,
     Head,
     JobInput,
@@ -47,6 +48,7 @@ __all__ = [
     "DEAD_LETTERS",
     "EMPTY_HEADS",
     "HEADS",
+    "HOLON_VERSION",
     "INBOX_MARKERS",
     "SCHEDULING",
     "SECOND",

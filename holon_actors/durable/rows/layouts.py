@@ -19,6 +19,8 @@ from holon_actors.storage.store import FORMAT
 
 Kind = Literal["step", "sleep", "backoff", "timeout", "event", "child", "loop", "stop"]
 
+HOLON_VERSION = "holon"  # in `Lease.capabilities`; an engine of 0.2.0 has none
+
 _DAMAGED = "the store has a damaged row: restore it from a backup"
 
 
@@ -206,3 +208,8 @@ class Lease(Layout):
     ]  # the flows that it may not run, each with the labels that it lacks
     # What other parts announce, by their name: the entities that it hosts, and its schedules.
     capabilities: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def holon_version(self) -> str:
+        """The release that the engine runs."""
+        return str(self.capabilities.get(HOLON_VERSION, "0.2.0"))
