@@ -14,6 +14,7 @@ from holon_actors.distributed.packed import Packed, pack, size_of, unpack
 from holon_actors.distributed.scheduling import Spans
 from holon_actors.distributed.slices import sliced
 from holon_actors.jobs import JobCancelled
+from holon_actors.util.failed_task import FailedTask, set_failed_task
 
 __all__ = ["AtWorker", "OpenedJob"]
 
@@ -163,6 +164,5 @@ class OpenedJob:
             raise JobCancelled(f"job {self.opened.id!r} of flow {self.opened.flow!r} was cancelled")
         error = rebuild(ended.error)
         if ended.task is not None:
-            worker = f", on worker {ended.worker}" if ended.worker else ""
-            error.add_note(f"task {ended.task} of flow {self.opened.flow!r}{worker}")
+            set_failed_task(error, FailedTask(ended.task, self.opened.flow, ended.worker))
         raise error

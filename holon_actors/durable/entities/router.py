@@ -155,10 +155,8 @@ class Router:
                 self.connection.failure and f"the store is unavailable: {self.connection.failure}"
             )
             late = AskTimeout(name, type(message).__name__, timeout_s, 0, doing or search.doing)
-            late.args = (
-                f"{name} did not reply to {late.message_type} within {timeout_s:g} s ({late.doing});"
-                " it may still be applied",
-            )
+            what = f"{name} did not reply to {late.message_type} within {timeout_s:g} s"
+            late.args = (f"{what} ({late.doing}); it may still be applied",)
             raise late from None
         if reply.status == "error":
             raise load_error(reply.data)

@@ -25,7 +25,7 @@ from zlib import crc32
 
 from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
-from holon_transports.errors import CodecError
+from holon_transports.errors import CodecError, UnknownEnumMember
 
 from holon_actors.durable.codec import names_in, values
 from holon_actors.durable.entities.entity import Entity
@@ -227,7 +227,7 @@ class EntityType:
             raise StateUnreadable(*entity, name, f"{alike} have the same fields, and {reason}")
         if failure is not None and not is_upgraded:
             # The number of a removed member of an enum may be that of another one now.
-            is_member = failure.reason.startswith("it has no member")
+            is_member = isinstance(failure, UnknownEnumMember)
             if is_member or (is_same and _has_fewer_classes(found, stored)):
                 raise StateUnreadable(*entity, name, str(failure)) from failure
         return _with_dict_classes(found, plain)

@@ -19,6 +19,7 @@ from holon_actors.flows.inputs import single
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.wiring import extend_path
 from holon_actors.serving.errors import OutcomeUnknown
+from holon_actors.util.asyncio_private import running_loop
 
 __all__ = ["combined", "run_at", "sleeping", "waiting_for_event"]
 
@@ -41,7 +42,7 @@ async def run_at(place: Place, call: AsyncCall, value: Any) -> Any:
     try:
         return await call(value)
     finally:
-        if asyncio._get_running_loop() is place.program._loop:  # else the collector closes it
+        if running_loop() is place.program._loop:  # else the collector closes it
             current_place.set(outer)
 
 

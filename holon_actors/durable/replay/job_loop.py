@@ -21,6 +21,15 @@ from typing import Any, NoReturn
 
 import holon_actors
 from holon_actors.durable.replay.calls import current_place
+from holon_actors.util.asyncio_private import (
+    enter_task,
+    leave_task,
+    loop_of,
+    run_handle,
+    running_loop,
+    set_running_loop,
+    silence_destruction,
+)
 
 __all__ = ["JobLoop", "Unwind"]
 
@@ -75,7 +84,7 @@ class _Watched(Coroutine[Any, Any, Any]):
             if "is bound to a different event loop" in str(error):
                 self._loop.reject("an asyncio object outside of the job", _raised_in(error))
             raise
-        if getattr(awaited, "_loop", None) is not self._loop:
+        if loop_of(awaited) is not self._loop:
             what = "asyncio.sleep(0)" if awaited is None else "a future outside of the job"
             self._loop.reject(what, _waiting_in(self.work))
         return awaited
@@ -100,24 +109,24 @@ class JobLoop(asyncio.AbstractEventLoop):
     def run(self, max_callbacks: int | None = None) -> None:
         """Run callbacks until all tasks wait."""
         ready = self._ready
-        outer = asyncio._get_running_loop()
+        outer = running_loop()
         if not ready:
             return
         # From Python 3.14 on, a thread has one current task for all its loops.
         caller = None if outer is None else asyncio.current_task(outer)
         if outer is not None and caller is not None:
-            asyncio._leave_task(outer, caller)
-        asyncio._set_running_loop(self)
+            leave_task(outer, caller)
+        set_running_loop(self)
         try:
             while ready and max_callbacks != 0:
                 handle = ready.popleft()
                 if not handle.cancelled():
-                    handle._run()
+                    run_handle(handle)
                 max_callbacks = max_callbacks and max_callbacks - 1
         finally:
-            asyncio._set_running_loop(outer)
+            set_running_loop(outer)
             if outer is not None and caller is not None:
-                asyncio._enter_task(outer, caller)
+                enter_task(outer, caller)
 
     def end(self) -> None:
         """Cancel all tasks and let them unwind."""
@@ -127,7 +136,7 @@ class JobLoop(asyncio.AbstractEventLoop):
                 task.cancel()
             self.run(_CALLBACKS_MAX + 10 * len(self._tasks))
         for task in self._tasks:
-            task._log_destroy_pending = False  # type: ignore[attr-defined]
+            silence_destruction(task)
         self._tasks.clear()
         self._ready.clear()
 
