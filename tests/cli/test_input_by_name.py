@@ -48,7 +48,7 @@ piped = one | str.upper
 STORE = ("--store", "jobs.db")
 
 # The flow, the values of `--input`, and the result.
-OF_STRINGS = [
+CASES = [
     ("one", ["item=tea"], "'tea'"),
     ("one", ["item=2024"], "'2024'"),
     ("one", ["item=NaN"], "'NaN'"),
@@ -63,8 +63,6 @@ OF_STRINGS = [
     ("several", ["count=2", "item=7"], "('7', 2, None)"),
     ("exact", ["price=12345678901234567890.10"], "Decimal('12345678901234567890.10')"),
     ("piped", ["item=tea"], "'TEA'"),
-]
-OF_TYPES = [
     ("one", ['item="tea"'], "'tea'"),
     ("one", ["other="], "'other='"),
     ("several", ["item=true", 'tags=["hot"]'], "('true', 1, ['hot'])"),
@@ -72,7 +70,6 @@ OF_TYPES = [
     ("record", ['line={"item": "tea"}'], "Line(item='tea', count=1)"),
     ("untyped", ["value=2"], "2"),
 ]
-CASES = [*OF_STRINGS, *OF_TYPES]
 
 
 @pytest.fixture(autouse=True)
@@ -126,7 +123,7 @@ def test_run_reads_the_values_by_the_types_of_the_flow(holon, name, values, resu
     assert result_of(holon("run", f"shop.py:{name}", *inputs(values))) == result
 
 
-@pytest.mark.parametrize(("name", "values", "result"), OF_STRINGS)
+@pytest.mark.parametrize(("name", "values", "result"), CASES)
 def test_a_job_that_is_submitted_by_name_gets_the_same_input(submit, name, values, result):
     assert result_of(submit(name, values)) == result
 

@@ -16,7 +16,7 @@ import pytest
 from pydantic import BaseModel, Field
 
 from holon_actors import Err, Ok
-from holon_actors.durable import values
+from holon_actors.durable.codec import values
 from holon_actors.errors import ResultNotJson
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.serving import json_encoding

@@ -136,7 +136,7 @@ def _action(
 
 
 def _message_of(entity_type: str, word: str, options: dict[str, Any]) -> object:
-    from holon_actors.durable.admin import (
+    from holon_actors.durable.admin import (  # noqa: PLC0415
         JsonMessage,  # slow
         allow_classes_of,  # as above
     )

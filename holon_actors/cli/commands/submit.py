@@ -165,11 +165,13 @@ async def _store(
 
     job_id = uuid4().hex if options["job_id"] is None else options["job_id"]
     check_id("--id", job_id)
-    new_job(job_id, b"", flow, value)  # so that invalid input creates no store
+    job = new_job(
+        job_id, uuid4().bytes, flow, value
+    )  # first, so that invalid input creates no store
     settings = {"timeout": options["deadline"], "priority": options["priority"]}
     async with client_at(address, timeout_s, create=True) as engine:
         async with responding(engine, timeout_s, job_id):
-            await engine.submit(flow, value, id=job_id, delay=options["delay"] or 0, **settings)
+            await engine._store_job(job, delay=options["delay"] or 0, **settings)
         jobs = StoredJobs(engine, timeout_s, options["as_json"])
         if options["wait"]:
             _note_waiting(job_id, options)

@@ -13,7 +13,7 @@ from types import ModuleType
 from typing import Any, Generic, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.new_jobs import check_id, new_job
+from holon_actors.durable.client.new_jobs import NewJob, check_id, new_job
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
@@ -202,16 +202,23 @@ class JobClient:
             FlowInputError: the input is not valid for the flow.
             CodecError: the input cannot be serialized, or is larger than 16 MB.
         """
-        jobs = self._jobs
-        nonce = jobs.connection.rng.randbytes(16)
-        job_id = jobs.connection.rng.randbytes(16).hex() if id is None else id
+        rng = self._jobs.connection.rng
+        nonce = rng.randbytes(16)
+        job_id = rng.randbytes(16).hex() if id is None else id
         check_id("submit(id)", job_id)
+        job = new_job(job_id, nonce, flow_or_name, data, name=self._registry.name_of(flow_or_name))
+        return await self._store_job(job, timeout=timeout, priority=priority, delay=delay)
+
+    async def _store_job(
+        self, job: NewJob, *, timeout: Duration | None, priority: PriorityLevel, delay: Duration
+    ) -> DurableJob[Any]:
+        """The second half of `submit`, for a job whose input is encoded."""
         timeout_s = None if timeout is None else seconds_of("submit(timeout)", timeout)
         delay_s = seconds_of("submit(delay)", delay, zero=True)
-        job = new_job(job_id, nonce, flow_or_name, data, name=self._registry.name_of(flow_or_name))
         job.head.priority = level_of(priority)
-        async with jobs.connection.time_limit(job_id):
-            return DurableJob(self, job_id, await jobs.create(job, delay_s, timeout_s))
+        jobs = self._jobs
+        async with jobs.connection.time_limit(job.head.id):
+            return DurableJob(self, job.head.id, await jobs.create(job, delay_s, timeout_s))
 
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002
         """Return the job with an id. Awaiting it raises `JobNotFound` if there is none."""

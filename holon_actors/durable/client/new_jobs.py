@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from holon_transports.errors import CodecError
-
-from holon_actors.durable.codec import input_digest, value_digest, values
+from holon_actors.durable.codec import encode_input, values
 from holon_actors.durable.replay import compiled
 from holon_actors.durable.rows import Head, JobInput, JobRows, child_nonce, keys
-from holon_actors.flows import Flow, coerce_input, current_context
+from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
-from holon_actors.flows.schema import ExternalInput
 from holon_actors.serving.catalog import Catalog
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import require
@@ -73,27 +69,33 @@ def new_job(
 
     Raises `FlowInputError`, `CodecError`, `NameNeeded` and `ConfigError`.
     """
-    if isinstance(target, str):
-        require("submit(flow)", target, bool(target), "a flow or the name of one")
-        value = values.dump_input(data, validated=False)
-        digests = [value_digest(values.load_plain(value))]
-        return _of_this_call(Head(job_id, nonce, target, None, True, digests, 0.0), value)
-    require("submit(flow)", target, callable(target), "a flow or the name of one")
+    flow, name = _flow_and_name(target, name)
+    encoded = encode_input(flow, data, is_valid=is_valid)
+    head = Head(
+        id=job_id,
+        nonce=nonce,
+        flow=name,
+        version=None if flow is None else flow.meta.version,
+        any_version=flow is None,
+        digests=encoded.digests,
+        created_at=0.0,
+    )
+    return _of_this_call(head, encoded.data)
+
+
+def _flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None, str]:
+    """Return the flow of a job, or None if it is given by name, and its name in the store."""
+    is_name = isinstance(target, str) and bool(target)
+    require("submit(flow)", target, is_name or callable(target), "a flow or the name of one")
+    if is_name:
+        return None, target
     flow = target if isinstance(target, Flow) else Catalog().add(name, target).flow
     if name is None:
         name = flow.meta.name
         if name in (flow.body.kind, "<lambda>"):
             Catalog([flow])  # raises `NameNeeded`
-    compiled(flow)
-    values.allow_flow(flow)
-    valid = data if is_valid else coerce_input(flow, data)
-    value = values.dump_input(valid, validated=True)
-    digests = [input_digest(flow, valid)]
-    # Validation may add what differs each time, and a job that is submitted by name has none.
-    with suppress(CodecError):
-        digests.append(value_digest(data.value if isinstance(data, ExternalInput) else data))
-    head = Head(job_id, nonce, name, flow.meta.version, False, [*dict.fromkeys(digests)], 0.0)
-    return _of_this_call(head, value)
+    check_can_be_job(flow)
+    return flow, name
 
 
 def _of_this_call(head: Head, value: bytes) -> NewJob:

@@ -3,6 +3,7 @@
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.codec.digests import input_digest, value_digest
+from holon_actors.durable.codec.job_input import encode_input
 from holon_actors.durable.codec.stored_errors import (
     dump_error,
     error_text,
@@ -14,6 +15,7 @@ from holon_actors.durable.codec.values import ValueTooLarge
 __all__ = [
     "ValueTooLarge",
     "dump_error",
+    "encode_input",
     "error_text",
     "error_traceback",
     "input_digest",

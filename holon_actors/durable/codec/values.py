@@ -21,6 +21,7 @@ from holon_transports.codec.stored import (
     decode,
     encode,
     extension,
+    is_classless,
 )
 
 from holon_actors.durable.codec.stored_errors import (
@@ -33,6 +34,7 @@ from holon_actors.durable.codec.stored_errors import (
 from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import CallArguments, NamedInput
 from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
 from holon_actors.flows.shape import entry_of
@@ -46,6 +48,7 @@ from holon_actors.typed_values.json_values import (
     is_exact,
     without_marks,
 )
+from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.to_json import dump_json, in_order, plain
 from holon_actors.util.wire_names import wire_named
 
@@ -63,6 +66,7 @@ __all__ = [
     "load_input",
     "load_plain",
     "load_untyped",
+    "plain_of_dumped",
 ]
 
 VALUE_BYTES_MAX = 16 * 1024 * 1024
@@ -258,31 +262,39 @@ def load_plain(data: bytes, *, allow_nan: bool = False) -> Any:
     """Return a stored value as JSON data. A part that has no JSON form becomes a short text. NaN
     and the infinities become None, unless `allow_nan` is true.
     """
-    return _json_data(_load(data, "text"), allow_nan)
+    walk = _walk_keeping_nan if allow_nan else _walk
+    return walk(_load(data, "text"))
 
 
-def _json_data(value: Any, allow_nan: bool = False) -> Any:
-    cls = type(value)
-    if cls is float and allow_nan:
-        return value
-    if cls is dict:
-        return {_json_key(key): _json_data(item, allow_nan) for key, item in value.items()}
-    if cls is list or cls is tuple:
-        return [_json_data(item, allow_nan) for item in value]
-    if cls is set or cls is frozenset:
-        return _json_data(in_order(value), allow_nan)
+def plain_of_dumped(value: object, data: bytes) -> Any:
+    """Return what `load_plain(data)` returns, for the value that `data` was just made from.
+
+    A value of built-in types reads back as it is, and is not decoded. The plain form of any other
+    class is defined by its stored fields, and not by its own conversion to JSON.
+    """
+    if not data[1] & _EXACT_JSON and is_classless(data[_HEADER_SIZE : _HEADER_SIZE + 2]):
+        return _walk(value)
+    return load_plain(data)
+
+
+def _json_other(value: Any) -> Any:
+    if type(value) is set or type(value) is frozenset:
+        return in_order(value)
     if isinstance(value, str):
         return str(value)
     try:
-        converted = plain(value)
+        return plain(value)
     except Exception:  # noqa: BLE001  # of a library, too
         return repr(value)[:200]
-    return converted if converted is value else _json_data(converted)
 
 
 def _json_key(key: Any) -> str:
-    converted = _json_data(key)
+    converted = _walk(key)
     return converted if isinstance(converted, str) else dump_json(converted)
+
+
+_walk = json_walker(convert_other=_json_other, convert_key=_json_key)
+_walk_keeping_nan = json_walker(convert_other=_json_other, convert_key=_json_key, keep_nan=True)
 
 
 def load_as(data: bytes, hint: Any) -> Any:
@@ -373,6 +385,8 @@ def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
 def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
     if type(value) is CallArguments:
         return coerce_input(flow, _as_input(flow, value))
+    if type(value) is ExternalInput and type(value.value) is NamedInput:  # of `holon submit NAME`
+        return coerce_input(flow, read_named_texts(flow, value.value).value)
     if type(value) in (NamedInput, ExternalInput):
         return coerce_input(flow, value)
     types = flow.__dict__.get(_INPUT_TYPES)

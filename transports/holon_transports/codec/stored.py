@@ -41,6 +41,7 @@ __all__ = [
     "decode",
     "encode",
     "extension",
+    "is_classless",
     "is_found_by_name",
     "record_name",
     "record_of",
@@ -170,6 +171,11 @@ def record_name(data: Buffer) -> str | None:
     decoder = _NamingDecoder(Extensions(), "text", definitions)
     value = decoder.value(*item)
     return decoder.last[0] if decoder.last[1] is value else None
+
+
+def is_classless(data: bytes) -> bool:
+    """Return whether an encoded value defines no class. Its first two bytes are enough."""
+    return data.startswith(_CLASSLESS)
 
 
 def class_count(data: Buffer) -> int:

@@ -1,0 +1,49 @@
+"""Converts the input of a job to its stored bytes and digests. Every new job passes through here.
+
+Two submits are the same if they share a digest. A flow's job has that of its validated input, and
+that of the input as it was given: validation may add what differs each time, and a job that is
+submitted by name is not validated yet.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from holon_transports import CodecError
+
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.digests import input_digest, value_digest
+from holon_actors.flows import Flow, coerce_input
+from holon_actors.flows.schema import ExternalInput
+
+__all__ = ["EncodedInput", "encode_input"]
+
+
+class EncodedInput(NamedTuple):
+    """The input of a job, as it is stored."""
+
+    data: bytes
+    digests: list[bytes]
+
+
+def encode_input(
+    flow: Flow[Any, Any] | None, given: Any, *, is_valid: bool = False
+) -> EncodedInput:
+    """Validate an input unless it `is_valid`, and encode it. Without a flow, the engine that claims
+    the job validates it.
+
+    Raises `FlowInputError` and `CodecError`.
+    """
+    if flow is None:
+        data = values.dump_input(given, validated=False)
+        return EncodedInput(data, [value_digest(values.plain_of_dumped(given, data))])
+    values.allow_flow(flow)
+    valid = given if is_valid else coerce_input(flow, given)
+    data = values.dump_input(valid, validated=True)
+    digests = [input_digest(flow, valid)]
+    with suppress(CodecError):  # such as an iterator that validation has turned into a list
+        as_given = value_digest(given.value if isinstance(given, ExternalInput) else given)
+        if as_given not in digests:
+            digests.append(as_given)
+    return EncodedInput(data, digests)

@@ -1,0 +1,111 @@
+"""The one way of a job's input into the store."""
+
+import datetime as dt
+import random
+from collections import Counter, OrderedDict, defaultdict, deque
+from decimal import Decimal
+from enum import IntEnum, StrEnum
+from http import HTTPStatus
+from pathlib import PurePosixPath
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+import numpy as np
+import pandas as pd
+import pytest
+from dateutil import tz
+from holon_transports import CodecError
+
+from holon_actors import flow
+from holon_actors.durable import DurableEngine, KeyReused
+from holon_actors.durable.codec import values
+from holon_actors.durable.codec.digests import value_digest
+from holon_actors.durable.codec.job_input import encode_input
+from holon_actors.flows.inputs import CallArguments, NamedInput
+from holon_actors.typed_values.json_values import exact_value
+from tests.durable.stored_types import Point, random_value
+from tests.support.soak import runs
+
+AWKWARD = [
+    None,
+    2**70,
+    float("nan"),
+    -0.0,
+    "\ud800",
+    b"\xff" * 300,
+    bytearray(b"ab"),
+    memoryview(b"ab"),
+    {1: "a", (2, 3): "b", None: "c"},
+    {3, 1, 2},
+    frozenset({("a", 1), ("b", 2)}),
+    dt.datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin")),
+    dt.datetime(2026, 1, 1, tzinfo=tz.UTC),
+    dt.time(1, 2, tzinfo=dt.UTC),
+    dt.timedelta(days=1, microseconds=1),
+    Decimal("1.50"),
+    UUID(int=1),
+    PurePosixPath("a/b"),
+    1 + 2j,
+    range(3),
+    deque([1]),
+    OrderedDict(a=1),
+    defaultdict(list, a=[1]),
+    Counter("aab"),
+    HTTPStatus.OK,
+    IntEnum("Level", "LOW").LOW,
+    StrEnum("Colour", "red").red,
+    np.float32(0.1),
+    np.float64(0.1),
+    np.int64(3),
+    np.str_("a"),
+    np.arange(4).reshape(2, 2),
+    pd.Timestamp("2026-01-01 00:00:00.000000001"),
+    Point(1, 2),
+    ValueError("no"),
+    CallArguments((1,), {"b": 2}),
+    NamedInput(a=1),
+    exact_value("[0.12345678901234567890123]"),
+]
+
+
+def assert_digest_is_that_of_the_stored_bytes(value):
+    """Version 0.2.0 decoded the stored bytes, and took the digest of their plain form."""
+    try:
+        stored = values.dump_input(value, validated=False)
+        digest = value_digest(values.load_plain(stored))
+    except CodecError:
+        with pytest.raises(CodecError):
+            encode_input(None, value)
+        return False
+    assert encode_input(None, value) == (stored, [digest]), value
+    return True
+
+
+def test_an_input_by_name_has_the_digest_that_0_2_0_gave_it():
+    shapes = [shape for each in AWKWARD for shape in (each, [each], {"a": (each,)})]
+    assert sum(map(assert_digest_is_that_of_the_stored_bytes, shapes)) > 90
+    for seed in range(runs(5000, quick=200)):
+        assert_digest_is_that_of_the_stored_bytes(random_value(random.Random(seed)))
+
+
+@flow
+def total(order: dict[str, list[int]]) -> int:
+    return sum(order["cents"])
+
+
+@pytest.mark.parametrize("target", [total, "total"])
+async def test_a_submit_encodes_its_input_once_and_does_not_decode_it(target, monkeypatch):
+    calls = []
+    encode = values.encode
+    monkeypatch.setattr(values, "encode", lambda *a, **k: calls.append(a[0]) or encode(*a, **k))
+    monkeypatch.setattr(values, "decode", lambda *a: pytest.fail("the input was decoded"))
+    await DurableEngine(":memory:").submit(target, {"cents": [1, 2]})
+    assert calls == [{"cents": [1, 2]}]
+
+
+async def test_a_submit_by_name_and_one_by_flow_are_the_same_job():
+    client = DurableEngine(":memory:")
+    await client.submit("total", {"cents": (1, 2)}, id="order")
+    await client.submit(total, {"cents": [1, 2]}, id="order")
+    with pytest.raises(KeyReused):
+        await client.submit("total", {"cents": [1, 3]}, id="order")
