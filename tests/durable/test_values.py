@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import InitVar, dataclass, field, make_dataclass
 from decimal import Decimal
@@ -89,6 +90,11 @@ def test_random_values_come_back_equal_and_have_a_json_form():
         assert type(load(data)) is type(value), seed
         plain = load_plain(data)
         assert json.loads(json.dumps(plain, allow_nan=False)) == plain, seed
+
+
+def test_a_value_without_a_plain_form_is_described_every_time_that_it_is_read():
+    data = dump(Counter([Line("tea", 1)]))
+    assert [load_plain(data), load_plain(data)] == ["<collections.Counter>"] * 2
 
 
 FORMAT_1 = bytes.fromhex(

@@ -10,7 +10,7 @@ from __future__ import annotations
 import datetime as dt
 import sys
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any, Literal
@@ -430,6 +430,11 @@ class _LenientDecoder(_Decoder):
             if self._classes == "checked":
                 values = record.for_validation(values)
         return without_class(definition.kind, values, notes, for_display=self._classes == "text")
+
+    def value(self, class_id: Any, payload: Any, buffers: Sequence[Buffer] = ()) -> Any:
+        if class_id and self._classes == "text":  # a reused decoder would bypass `message`
+            return self.message(class_id, payload, self._depth_max)
+        return super().value(class_id, payload, buffers)
 
     def message(self, class_id: Any, fields: Any, left: int) -> Any:
         try:
