@@ -81,6 +81,7 @@ nav:
       - Kafka: reference/kafka.md
       - Redis: reference/redis.md
       - Service mesh: reference/mesh.md
+      - Jobs: reference/jobs.md
       - Coordinators and workers: reference/distributed.md
       - Durable flows and entities: reference/durable.md
       - Raft: reference/consensus.md

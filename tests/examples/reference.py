@@ -27,6 +27,7 @@ PAGES = {
     "flows": ("Flows", "flows"),
     "actors": ("Actors", "actors"),
     "runtime": ("Engine", "runtime"),
+    "jobs": ("Jobs", "jobs"),
     "durable": ("Durable flows", "durable"),
     "serving": ("Serving", "serving", "trace_context"),
     "http": ("HTTP", "integrations.http"),

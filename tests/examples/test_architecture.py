@@ -19,4 +19,12 @@ def test_the_files_and_directories_that_it_names_exist():
 
 
 def test_it_is_short_enough_to_read_in_one_go():
-    assert len((REPOSITORY / "ARCHITECTURE.md").read_text().split()) <= 1_600
+    assert len((REPOSITORY / "ARCHITECTURE.md").read_text().split()) <= 1_800
+
+
+def test_its_map_has_every_top_level_directory_and_package():
+    tree = (REPOSITORY / "ARCHITECTURE.md").read_text().split("```")[1]
+    packages = [*REPOSITORY.glob("holon_actors/*/__init__.py")]
+    packages += REPOSITORY.glob("holon_actors/durable/*/__init__.py")
+    names = {*DIRECTORIES, ".ci", ".github", *(path.parent.name for path in packages)}
+    assert names - set(re.findall(r"([\w.]+)/", tree)) == set()

@@ -10,7 +10,7 @@ export const title = "Engines";
 export const routes = ["/store/engines"];
 
 const LEVELS = { running: "good", draining: "warn", expired: "bad" };
-const ABOUT = ["Engine", "Status", "PID", "Started", ["Jobs", true]];
+const ABOUT = ["Engine", "Status", "Holon", "PID", "Started", ["Jobs", true]];
 const COLUMNS = [...ABOUT, "Flows", "Entity types", "Schedules", "Labels"];
 
 export function render(element) {
@@ -23,6 +23,7 @@ function paint({ engines }) {
   const rows = engines.map((each) => [
     h("code", {}, each.id),
     badge(each.status === "expired" ? "lease expired" : each.status, LEVELS[each.status]),
+    each.holon,
     each.pid,
     when(each.started_at),
     count(each.jobs),
