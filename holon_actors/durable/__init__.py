@@ -1,6 +1,6 @@
 """Durable flows and entities: jobs and actors whose progress and state are in a store.
 
-The names in `__all__` are public. Those that are imported with `as` are for `holon_actors.blocking`.
+The names in `__all__` are public. Those imported with `as` are for `holon_actors.blocking`.
 """
 
 from holon_transports.errors import CodecError

@@ -69,12 +69,12 @@ class DurableEngine(JobClient):
         system: the `ActorSystem` for the engine's actors; by default the engine starts its own.
         max_concurrency: the number of steps that run at once.
         isolation: where a step runs unless it sets its own isolation, as for `Engine`.
-        lease: after this time without a sign of life, other engines take over the jobs.
+        lease: after this time without a renewal, other engines take over the jobs.
         retention: how long a job and its id are kept after it has finished.
         labels: what this engine has, for flows with `requires`.
         entities: the `Entity` classes that this engine hosts. Other processes can ask them if
             `system` has a `bind`.
-        max_active: the number of entities in memory; those that were idle longest make room.
+        max_active: the number of entities in memory; those that were idle longest are passivated.
 
     Raises:
         ConfigError: a setting or the store's address is invalid, or a flow is a generator.
@@ -273,7 +273,7 @@ class DurableEngine(JobClient):
             await prepare_steps(engine, flows, registry.labels)
 
     def _on_actors_stopped(self) -> None:
-        """Stop running jobs if the actor system has ended without a `shutdown` of the engine."""
+        """Stop running jobs if the actor system has stopped without a `shutdown` of the engine."""
         if self._state == "running" and self._runner is not None and self._own_jobs is not None:
             self._state = "closed"
             self._own_jobs.runner = None
@@ -301,7 +301,7 @@ class DurableEngine(JobClient):
             raise
         finally:
             if self._runner is not None and not (self._given_system or self._given_engine):
-                await self.system.__aexit__(None)  # it has ended, and this context forgets it
+                await self.system.__aexit__(None)  # it has stopped, and this context forgets it
 
     async def _close(self, timeout_s: float | None) -> None:
         try:

@@ -44,8 +44,8 @@ class StoreUnavailable(serving_errors.StoreUnavailable):
 
 @wire_named("holon.StateUnreadable")
 class StateUnreadable(HolonError, ValueError):
-    """The stored state of an entity does not fit its class. It is left as it is: deploy code that
-    can read it.
+    """The stored state of an entity is not valid for its class. It is left as it is: deploy code
+    that can read it.
 
     Attributes: `type` and `key` (of the entity), `field` (None if it is about no single one) and
     `reason`.

@@ -56,7 +56,7 @@ PAUSED = Metric(
 INVALID_EVENTS = Metric(
     "holon_durable_invalid_events_total",
     "counter",
-    "Events that were set aside, because they are not valid for their type.",
+    "Events that were rejected, because they are not valid for their type.",
     ("flow",),
 )
 MISSED = Metric(
@@ -92,7 +92,8 @@ NEW_DEAD_LETTERS = Metric(
 DEAD_LETTERS = Metric(
     "holon_entity_dead_letters_stored",
     "gauge",
-    f"Dead letters in the store, counted up to {FINISHED_COUNTED:,}. All hosts report the same.",
+    f"Dead letters in the store, counted up to {FINISHED_COUNTED:,}. All entity hosts report the"
+    " same.",
     largest=True,
 )
 
@@ -110,8 +111,8 @@ ENTITY_METRICS = (ACTIVE, TURNS, NEW_DEAD_LETTERS, DEAD_LETTERS)
 
 
 class EngineMetrics:
-    """The metrics of one engine. A scrape cannot wait for the store, so a duty counts its jobs, for
-    as long as there are scrapes.
+    """The metrics of one engine. A scrape cannot wait for the store, so a periodic task counts its
+    jobs, for as long as there are scrapes.
     """
 
     def __init__(self, runner: JobRunner, jobs: JobStore, entities: Entities) -> None:
@@ -124,9 +125,9 @@ class EngineMetrics:
         self._commit_s = 0.0
         self._counts: dict[tuple[str, str], int] = {}
         self._ages: dict[str, float] = {}
-        self._read_at: float | None = None  # None while nobody reads
-        self._periodic_task = PeriodicTask("metrics", self._refresh)
-        runner.periodic_tasks.append(self._periodic_task)
+        self._read_at: float | None = None  # None while there are no scrapes
+        self._refresher = PeriodicTask("metrics", self._refresh)
+        runner.periodic_tasks.append(self._refresher)
         runner.connection.on_commit = self._committed
 
     def _committed(self, seconds: float) -> None:
@@ -139,7 +140,7 @@ class EngineMetrics:
         self._read_at = self._connection.local_time()
         if was_idle:
             self._connection.loop.call_soon_threadsafe(
-                self._periodic_task.trigger, context=self._runner.context
+                self._refresher.trigger, context=self._runner.context
             )
         readings.declare(*METRICS)
         report = self._runner.report
@@ -191,9 +192,8 @@ class EngineMetrics:
         self._ages = await self._find_ages()
         if self._entities.host is not None:
             letters = keys.under(entity_layouts.DEAD_LETTERS, FINISHED_COUNTED)
-            self._dead_letters = (
-                await self._connection.read([], [letters], retry_config_errors=True)
-            ).counts[0]
+            snapshot = await self._connection.read([], [letters], retry_config_errors=True)
+            self._dead_letters = snapshot.counts[0]
         took_s = self._connection.local_time() - started
         return min(max(took_s / _SHARE, _REFRESH_S), 60.0)
 
@@ -212,7 +212,7 @@ class EngineMetrics:
         return counts
 
     async def _find_ages(self) -> dict[str, float]:
-        """Look at the first jobs in the queue of each flow, version and priority."""
+        """Read the first jobs in the queue of each flow, version and priority."""
         known = {keys.queue(name): name for name in self._runner.registry.catalog.names}
         ages = dict.fromkeys(known.values(), 0.0)
         start = keys.QUEUE

@@ -82,7 +82,7 @@ class ServedJobs:
 
     @property
     def unavailable_reason(self) -> str | None:
-        """Why the store is unavailable, or None. Only an engine that runs jobs keeps asking it."""
+        """Why the store is unavailable, or None. Only an engine that runs jobs keeps polling it."""
         runner = self.durable._runner
         if runner is not None and self.durable.state != "running":
             return "the durable engine has stopped"
@@ -163,12 +163,12 @@ class ServedJobs:
         return added
 
     def release(self) -> None:
-        """Start no further step, and leave all jobs to other engines. Calls still store jobs."""
+        """Start no further step, and release all jobs to other engines. Calls still store jobs."""
         if (runner := self.durable._runner) is not None:
             runner.tasks.spawn(runner.drain(None))
 
     async def drain(self, timeout: float) -> None:
-        """Release the jobs if no other server uses the engine, and end the waits of calls."""
+        """Release the jobs if no other server uses the engine, and stop the waits of calls."""
         users = self._users
         runner = self.durable._runner
         try:
@@ -180,7 +180,9 @@ class ServedJobs:
             self.end_waits()
 
     def end_waits(self) -> Collection[object]:
-        """Answer the calls whose jobs are stored, without their results. Returns their tasks."""
+        """Respond to the calls whose jobs are stored, without their results. Returns their
+        tasks.
+        """
         self._has_drained = True
         for wait in (each for each in self._waits if not each.expired()):
             wait.reschedule(0)
@@ -239,7 +241,7 @@ class ServedJobs:
         return state.answer or self._unfinished(call, state)
 
     async def _store_job(self, call: Call, job: NewJob) -> Head | Answer:
-        """Return the head of the stored job, or the error. A write may be applied after its caller
+        """Return the stored job's row, or the error. A write may be applied after its caller
         has got an error, so a call that cannot name its job again writes nothing during an outage.
         """
         jobs = self.durable._jobs
@@ -273,7 +275,7 @@ class ServedJobs:
         return state
 
     def _unfinished(self, call: Call, state: JobState) -> Answer:
-        """Return the answer to a call that waits no longer. Without a key, a retry on another
+        """Return the `Answer` to a call that waits no longer. Without a key, a retry on another
         server would make a second job.
         """
         text = f"job {state.id!r} has not finished yet, and continues without this call"
@@ -288,7 +290,7 @@ class ServedJobs:
         return Answer(Code.DRAINING, error=error, retry_after=_RETRY_S)
 
     async def find(self, job_id: str, caller: str | None, *, cancel: bool = False) -> Answer:
-        """Return the `JobState` of a caller's job as the value of an answer."""
+        """Return the `JobState` of a caller's job as the value of an `Answer`."""
         jobs = self.durable._jobs
         try:
             async with jobs.connection.time_limit(job_id):
@@ -306,13 +308,13 @@ class ServedJobs:
     async def _read(self, job_id: str, caller: str | None) -> JobState:
         if not job_id or _SCHEDULED.search(job_id):
             raise JobNotFound(job_id)
-        row, ended = await self.durable._jobs.connection.get(
+        row, outcome = await self.durable._jobs.connection.get(
             [keys.head(job_id), keys.outcome(job_id)]
         )
         head = None if row is None else Head.of(row.value)
         if head is None or head.caller != caller or (flow := self._flow_of(head)) is None:
             raise JobNotFound(job_id)
-        return _state_of(head, None if ended is None else Outcome.of(ended.value), flow)
+        return _state_of(head, None if outcome is None else Outcome.of(outcome.value), flow)
 
     def _flow_of(self, head: Head) -> AnyFlow | None:
         """Return the flow of a job. Without its result type, hidden fields would be shown."""
@@ -328,8 +330,8 @@ def _share(engine: Engine, durable: DurableEngine, *, is_alone: bool) -> None:
     slots to calls, if there are any.
     """
     slots = engine.max_concurrency if is_alone else max(1, engine.max_concurrency // 2)
-    fits = durable.max_concurrency <= slots or durable.max_concurrency == _DEFAULT_STEPS
-    if fits and durable._isolation in ("auto", engine._isolation):
+    has_enough_slots = durable.max_concurrency <= slots or durable.max_concurrency == _DEFAULT_STEPS
+    if has_enough_slots and durable._isolation in ("auto", engine._isolation):
         durable._given_engine = engine
         durable.max_concurrency = min(durable.max_concurrency, slots)
 
@@ -359,7 +361,7 @@ def _answer_of(outcome: Outcome, flow: AnyFlow) -> Answer:
 
 
 def _unavailable(unsure_id: str | None = None) -> Answer:
-    """Return the answer during an outage. Callers are not told the store's address. With the id of
+    """Return the `Answer` during an outage. It does not reveal the store's address. With the id of
     a job that a retry would duplicate, it is one that clients do not retry.
     """
     error = errors.StoreUnavailable(_RETRY_S)

@@ -45,7 +45,7 @@ async def test_a_job_is_listed_if_its_status_changes_between_two_reads(world, re
 @simulated
 async def test_an_ask_is_tried_again_if_the_link_to_its_host_is_full(world, monkeypatch):
     await world.start(entities=[Account])
-    account, respond, refusals = world.client.ref(Account, "ada"), router._response, [1, 2]
+    account, respond, refusals = world.client.ref(Account, "ada"), router._ask_host, [1, 2]
     await account.ask(Deposit(1))
 
     class Full:
@@ -54,7 +54,7 @@ async def test_an_ask_is_tried_again_if_the_link_to_its_host_is_full(world, monk
             raise MailboxFull("the link", 1)
 
     monkeypatch.setattr(
-        router, "_response", lambda to, ask: respond(Full() if refusals else to, ask)
+        router, "_ask_host", lambda to, ask: respond(Full() if refusals else to, ask)
     )
     assert await account.ask(Deposit(1)) == 2
     assert not refusals

@@ -26,7 +26,7 @@ class SlowWork:
     @asynccontextmanager
     async def counted_in(self, engine):
         engine._runner.time_slice._clock = lambda: 2 * SLICE_S * self.by_iteration.total()
-        engine._runner.time_slice._ends_at = None
+        engine._runner.time_slice._deadline = None
         ticker = asyncio.create_task(self._tick())
         yield
         ticker.cancel()

@@ -36,18 +36,18 @@ class CrashingConnection:
     """One engine's connection to a store. It applies only `commits` commits, apart from those of
     the engine's lease, whose deletion lets the next engine take over at once.
 
-    `runner_of_engine` returns the job runner that a crash aborts, if the engine has one yet.
+    `get_runner` returns the job runner that a crash aborts, if the engine has one yet.
     """
 
     name = MemoryStore.name
 
     def __init__(
-        self, store: Store, commits: int | None, runner_of_engine: Callable[[], JobRunner | None]
+        self, store: Store, commits: int | None, get_runner: Callable[[], JobRunner | None]
     ) -> None:
         self.has_crashed = False
         self._store = store
         self._commits = commits
-        self._runner_of_engine = runner_of_engine
+        self._get_runner = get_runner
 
     async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """See `Store.read`."""
@@ -66,7 +66,7 @@ class CrashingConnection:
         return await self._store.commit(writes)
 
     def _crash(self) -> None:
-        if not self.has_crashed and (runner := self._runner_of_engine()) is not None:
+        if not self.has_crashed and (runner := self._get_runner()) is not None:
             runner.abort()
         self.has_crashed = True
 

@@ -35,7 +35,7 @@ __all__ = [
     "replay_dead_letters",
 ]
 
-_PAGE = 100  # letters
+_PAGE = 100  # dead letters
 _ID = re.compile(r"(?:[0-9a-f]{2}){1,64}")
 
 
@@ -90,7 +90,7 @@ async def find_dead_letter(connection: StoreConnection, letter_id: str) -> DeadL
 
 async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
     """Put each message behind those that wait for its entity, and each job back into the outbox.
-    The same write removes the letter, so it is replayed once. Returns the ids that were found.
+    The same write removes the dead letter, so it is replayed once. Returns the ids that were found.
     """
 
     def rows_of(letter: DeadLetter) -> list[tuple[bytes, bytes]]:
@@ -142,7 +142,7 @@ def _id_of(key: bytes) -> str:
 
 
 def _key_of(letter_id: str) -> bytes:
-    """Return the key of a letter. For a text that is no id, it is a key that no letter has."""
+    """Return the key of a dead letter. For a string that is not an id, it is an unused key."""
     return DEAD_LETTERS + (bytes.fromhex(letter_id) if _ID.fullmatch(letter_id) else b"")
 
 

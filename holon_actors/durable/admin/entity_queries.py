@@ -48,9 +48,9 @@ __all__ = [
 ]
 
 _INBOXES = Name("", "").inbox[:1]
-_PAGE = 1_000  # heads
+_PAGE = 1_000  # entities
 _LARGE_PAGE = 16  # states of up to 1 MB
-_SHORT = 64  # bytes at the beginning of a text that its part of a key always has
+_SHORT = 64  # bytes at the start of a string that its part of a key always has
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,7 +234,7 @@ async def list_entities(
     after: str | None = None,
     limit: int = 100,
 ) -> list[EntityInfo]:
-    """Return the stored and the active entities whose keys begin with `prefix`. For the next page,
+    """Return the stored and the active entities whose keys start with `prefix`. For the next page,
     pass the last key as `after`. They are in the order of their keys, by the first 64 bytes.
     """
     of_type = HEADS + keys.text(entity_type)
@@ -359,7 +359,7 @@ async def _check_type(connection: StoreConnection, kind: EntityType) -> StateRep
 async def _check_large(
     connection: StoreConnection, kind: EntityType, names: Sequence[Name]
 ) -> list[StateProblem | None]:
-    """Read the heads again, as a state and its version must be of the same moment."""
+    """Read the entities' rows again, as a state and its version must be of the same moment."""
     ranges = [keys.only(key) for name in names for key in (name.head, name.large_state)]
     rows = (await _read(connection, ranges)).rows
     found = []

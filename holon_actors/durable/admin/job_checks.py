@@ -38,7 +38,7 @@ __all__ = [
 _UNFINISHED = tuple(status for status in STATUSES if status not in FINISHED)
 _PAGE = 1_000  # jobs
 _AT_ONCE = 16  # jobs in memory
-_PROBE_S = 1.0  # between two looks at whether the store still responds
+_PROBE_S = 1.0  # between two checks that the store still responds
 
 
 @wire_named("holon_actors.durable.inspection.JobProblem")

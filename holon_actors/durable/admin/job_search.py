@@ -1,7 +1,7 @@
 """Finds the jobs of a store, a page at a time. The rows that a page reads do not depend on how many
 jobs are stored.
 
-Without the beginning of an id, the store's lists by status and flow give the newest jobs. With one,
+Without an id prefix, the store's lists by status and flow give the newest jobs. With one,
 jobs come in the order of their ids. No index has both, so a search by both reads the lists if they
 are short, and otherwise tests a limited number of ids for each page.
 """
@@ -22,12 +22,12 @@ __all__ = ["Found", "Search", "find_jobs"]
 
 LISTED_MAX = 2_000  # rows of lists that a search by id reads
 TESTED_MAX = 400  # jobs that it tests for one page, if the lists are longer
-_SHORT = 64  # bytes at the beginning of an id that its part of a key always has
+_SHORT = 64  # bytes at the start of an id that its part of a key always has
 
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """What to look for. `after` is the `next` of the previous page."""
+    """What to search for. `after` is the `next` of the previous page."""
 
     prefix: str = ""
     status: str | None = None
@@ -44,7 +44,7 @@ class Search:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A page of jobs. If it `is_partial`, it has ended because enough jobs were tested."""
+    """A page of jobs. If it `is_partial`, it has stopped because enough jobs were tested."""
 
     heads: list[Head]
     next: bytes | None = None
@@ -102,7 +102,7 @@ async def _by_id_in_lists(jobs: JobStore, search: Search) -> Found | None:
 
 
 async def _by_id(jobs: JobStore, search: Search) -> Found:
-    """Read only the first row of each job, which is its head. The others may be many, and large."""
+    """Read only the first row of each job, its `Head`. The others may be many, and large."""
     raw = search.prefix.encode("utf-8", "surrogatepass")[:_SHORT]
     escaped = raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01")
     every_job = keys.job("")[:-1]

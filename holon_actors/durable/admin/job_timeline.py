@@ -102,9 +102,8 @@ async def _attempts(
         for record in records:
             count(record)
     else:
-        async for rows in connection.scan(
-            Range(prefix, prefix + keys.number(repeated[-1].seq + 1))
-        ):
+        earlier = Range(prefix, prefix + keys.number(repeated[-1].seq + 1))
+        async for rows in connection.scan(earlier):
             for row in rows:
                 count(Record.of(row.value))
     return found

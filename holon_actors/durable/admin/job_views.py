@@ -51,7 +51,7 @@ _VALUE_MAX = 100_000  # characters
 
 
 def json_text(value: Any) -> str:
-    """Return a value as JSON text. A browser would round large numbers, and refuse NaN."""
+    """Return a value as JSON text. A browser would round large numbers, and reject NaN."""
     text = json.dumps(value, indent=2, ensure_ascii=False, default=repr)
     left_out = len(text) - _VALUE_MAX
     return text if left_out <= 0 else f"{text[:_VALUE_MAX]}\n... and {left_out:,} more characters"

@@ -31,7 +31,7 @@ class Plain(NamedTuple):
 
 
 def plain_of(data: bytes) -> Plain:
-    """Return a stored value. If it cannot be decoded, a text says why."""
+    """Return a stored value. If it cannot be decoded, the value is a string with the reason."""
     try:
         value = values.load_plain(data, allow_nan=True)
         name = record_name(data[2:])

@@ -24,7 +24,7 @@ __all__ = ["Leases"]
 _RENEWALS = 4  # in the time of a lease
 _OUTAGE = 0.6  # of a lease without a renewal, after which others may have missed theirs too
 _RECONNECT_S = 1.0  # in which an engine renews its lease after an outage
-_RECOVERED = 256  # jobs in one poll
+_ORPHANS_PER_POLL = 256  # jobs in one poll
 _STEPS_SHOWN = 20
 
 _log = logging.getLogger("holon_actors.durable")
@@ -61,7 +61,7 @@ class Leases:
         self._row_version = ABSENT
         self._started_at: float | None = None
         self._created_at = self._renewed_at = connection.local_time()
-        self._outage_ended_at: float | None = None
+        self._recovered_at: float | None = None
         self._is_missing = False  # another engine has deleted the own lease
         self.holders: list[str] = []  # the engines that have a row, expired or not
         self._lock = asyncio.Lock()
@@ -74,13 +74,12 @@ class Leases:
     @property
     def is_held(self) -> bool:
         """False while other engines would take back a job that this one claims."""
-        return (
-            not self._is_missing and self._connection.local_time() - self._renewed_at < self.lease_s
-        )
+        age_s = self._connection.local_time() - self._renewed_at
+        return not self._is_missing and age_s < self.lease_s
 
     def note_outage(self) -> None:
         """Note that an outage has just ended, so that the others get one lease to renew theirs."""
-        self._outage_ended_at = self._connection.local_time()
+        self._recovered_at = self._connection.local_time()
 
     # --- the own lease ---
 
@@ -98,9 +97,8 @@ class Leases:
                     (row,) = await connection.get([key], retry_config_errors=retry_config_errors)
                     self._row_version = ABSENT if row is None else row.stamp
                 started = connection.local_time()
-                write = Write(
-                    key, self._row_version, connection.new_row_version(), self._lease().packed()
-                )
+                row_version = connection.new_row_version()
+                write = Write(key, self._row_version, row_version, self._lease().packed())
                 self._row_version = ABSENT  # unknown, until the write returns
                 if await connection.write(write, retry_config_errors=retry_config_errors):
                     break
@@ -137,13 +135,12 @@ class Leases:
 
     def _lease(self) -> Lease:
         registry = self._registry
-        self._started_at = self._started_at or self._connection.ordered(
-            self._connection.in_seconds(0)
-        )
+        connection = self._connection
+        self._started_at = self._started_at or connection.ordered(connection.in_seconds(0))
         return Lease(
             engine=self.engine_id,
             started_at=self._started_at,
-            until=self._connection.in_seconds(self.lease_s),
+            until=connection.in_seconds(self.lease_s),
             lease_s=self.lease_s,
             process=self._process,
             flows=registry.flow_versions,
@@ -156,9 +153,8 @@ class Leases:
         """Delete the lease."""
         key = keys.lease(self.engine_id)
         while (row := (await self._connection.get([key]))[0]) is not None:
-            await self._connection.write(
-                Write(key, row.stamp, self._connection.new_row_version(), None)
-            )
+            deletion = Write(key, row.stamp, self._connection.new_row_version(), None)
+            await self._connection.write(deletion)
 
     # --- the others ---
 
@@ -167,10 +163,12 @@ class Leases:
         held = sorted({prefix + keys.text(each) for each in (*self.holders, self.engine_id)})
         starts = [prefix, *map(keys.after, held)]
         ends = [*held, keys.after(prefix)]
-        return [Range(start, end, _RECOVERED) for start, end in zip(starts, ends, strict=True)]
+        return [
+            Range(start, end, _ORPHANS_PER_POLL) for start, end in zip(starts, ends, strict=True)
+        ]
 
     async def observe(self, rows: Sequence[Row], now: float) -> bool:
-        """Take in all leases, and delete those of dead engines. Returns whether there were any."""
+        """Record all leases, and delete those of dead engines. Returns whether there were any."""
         leases = [(row, Lease.of(row.value)) for row in rows]
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
         self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
@@ -194,5 +192,5 @@ class Leases:
             return False
         if self._connection.local_time() - self._created_at < _RECONNECT_S:
             return False  # a new engine cannot know whether an outage has just ended
-        ended_at = self._outage_ended_at
-        return ended_at is None or self._connection.local_time() - ended_at >= lease.lease_s
+        recovered_at = self._recovered_at
+        return recovered_at is None or self._connection.local_time() - recovered_at >= lease.lease_s

@@ -186,7 +186,7 @@ class Limits:
         async with permit.lock:
             if permit.release is None:
                 permit.release = await self._slots_of(permit.limit).acquire(priority)
-                if permit.has_ended:
+                if permit.is_finished:
                     permit.free_slot()
 
     def _slots_of(self, limit: Limit) -> Slots | _GlobalSlots:

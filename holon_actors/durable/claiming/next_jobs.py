@@ -1,4 +1,4 @@
-"""Chooses the queued jobs that an engine runs next, by priority and then by age, and claims them."""
+"""Claims the queued jobs that an engine runs next, by priority and then by age."""
 
 from __future__ import annotations
 
@@ -90,9 +90,8 @@ class NextJobs:
                 ranked += found
                 is_cut_off |= len(found) >= read.limit
         skipped = self._unreadable.keys
-        return [
-            job_id for _, job_id in sorted(ranked) if keys.head(job_id) not in skipped
-        ], is_cut_off
+        job_ids = [job_id for _, job_id in sorted(ranked) if keys.head(job_id) not in skipped]
+        return job_ids, is_cut_off
 
     async def _first_of_each_version(
         self, flow: str, rows: Sequence[Row], limit: int

@@ -1,4 +1,4 @@
-"""Tells whether the process of another engine on this machine is gone."""
+"""Checks whether the process of another engine on this machine is gone."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ __all__ = ["is_gone", "this_process"]
 
 
 def this_process() -> list[Any]:
-    """Return the machine, the process id, and what tells this process from others with that id."""
+    """Return the machine, the process id, and what distinguishes it from others with that id."""
     return [_machine(), os.getpid(), _token(os.getpid())]
 
 
 def is_gone(process: list[Any]) -> bool:
-    """Return True if a process is known to have ended."""
+    """Return True if a process is known to have exited."""
     machine, pid, token = process
     if machine != _machine():
         return False

@@ -38,7 +38,7 @@ class UnknownChildren:
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
 
     async def check(self) -> Idle:
-        """Look at the queue of each flow."""
+        """Check the queue of each flow."""
         start = keys.QUEUE
         parents: set[bytes] = set()
         registered = [name for lease in self._leases.peers.leases for name, _ in lease.flows]

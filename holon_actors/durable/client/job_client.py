@@ -141,7 +141,7 @@ class JobClient:
             wait = without_slot(jobs.outcomes.wait(job_id, is_local=is_local))
             return await (wait if jobs.runner is None else jobs.runner.without_slot(wait))
         finally:
-            if jobs.runner is None:  # nobody shuts a client down
+            if jobs.runner is None:  # a client is never shut down
                 jobs.outcomes.close_if_idle()
 
     @overload
@@ -222,7 +222,7 @@ class JobClient:
 
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002
         """Return the job with an id. Awaiting it raises `JobNotFound` if there is none."""
-        _check_text("job(id)", id)
+        _check_string("job(id)", id)
         return DurableJob(self, id)
 
     async def jobs(
@@ -241,7 +241,7 @@ class JobClient:
             check_one_of("jobs(status)", status, STATUSES)
         name = getattr(getattr(flow, "meta", None), "name", flow)
         if name is not None:
-            _check_text("jobs(flow)", name)
+            _check_string("jobs(flow)", name)
         jobs = self._jobs
         async with jobs.connection.time_limit():
             heads = await jobs.newest(most, STATUSES if status is None else [status], name, before)
@@ -255,7 +255,7 @@ class JobClient:
 
     async def describe(self, id: str) -> DurableJobDetails:  # noqa: A002
         """Return a job's status and its steps. Raises `JobNotFound`."""
-        _check_text("describe(id)", id)
+        _check_string("describe(id)", id)
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             return await jobs.describe(id)
@@ -267,7 +267,7 @@ class JobClient:
         and its `finally` blocks, and returns the status at that time. To wait longer, await the
         job.
         """
-        _check_text("cancel(id)", id)
+        _check_string("cancel(id)", id)
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             head = await jobs.cancel(id)
@@ -292,7 +292,7 @@ class JobClient:
         Returns True once the event is stored, and False if the job has finished. Raises
         `JobNotFound`, and `CodecError` for a value that cannot be stored.
         """
-        _check_text("send_event(id)", id)
+        _check_string("send_event(id)", id)
         check_id("send_event(name)", name)
         if key is not None:
             check_id("send_event(key)", key)
@@ -311,7 +311,7 @@ class JobClient:
             ConfigError: the job is done or cancelled, or needs `force`. Nothing has changed.
             JobNotFound: no job has this id.
         """
-        _check_text("resume(id)", id)
+        _check_string("resume(id)", id)
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             return DurableJob(self, id, await jobs.resume(id, force=bool(force)))
@@ -329,5 +329,5 @@ def _allow_imported(name: str, _modules: int) -> None:
                     values.allow_flow(each)
 
 
-def _check_text(setting: str, text: object) -> None:
+def _check_string(setting: str, text: object) -> None:
     require(setting, text, isinstance(text, str), "a string")

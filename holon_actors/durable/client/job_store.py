@@ -1,4 +1,4 @@
-"""What callers do with the jobs of a store, on one event loop: create, read, cancel and resume."""
+"""Creates, reads, cancels and resumes the jobs of a store, on one event loop."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ _EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key i
 
 
 class LocalRunner(Protocol):
-    """An engine that runs jobs on the caller's event loop, so that they need not wait for a poll."""
+    """A job runner on the caller's event loop, so that new jobs need not wait for a poll."""
 
     @property
     def runs(self) -> Container[str]:
@@ -55,14 +55,14 @@ class LocalRunner(Protocol):
         """Store a job, and start it if it need not wait. Returns False if its id is taken."""
 
     def poll_soon(self) -> None:
-        """Poll without waiting for the next poll."""
+        """Trigger a poll now."""
 
     def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
         """Free the slot of the calling step during a wait, if the caller is one of its steps."""
 
 
 class JobStore:
-    """The jobs of a store. `runner` is the engine that runs on this event loop, if there is one.
+    """The jobs of a store. `runner` is the job runner on this event loop, if there is one.
 
     No method has a time limit of its own: see `StoreConnection.time_limit`.
     """
@@ -96,7 +96,7 @@ class JobStore:
     # --- creating ---
 
     async def create(self, job: NewJob, delay_s: float, timeout_s: float | None) -> Head:
-        """Store a job, unless the same one is stored. Returns the head of the stored one, or raises
+        """Store a job, unless the same one is stored. Returns the stored job's row, or raises
         `KeyReused`.
         """
         connection = self.connection
@@ -106,7 +106,7 @@ class JobStore:
         row: Row | None = None
         schedule: list[Row | None] = []
         if self.runner is None or name is not None:
-            row, *schedule = await connection.get(wanted)  # also tells the time
+            row, *schedule = await connection.get(wanted)  # also reads the store's time
         while row is None:
             attempt = job.attempt()
             now = connection.ordered(connection.in_seconds(0))
@@ -166,7 +166,7 @@ class JobStore:
     # --- cancelling and resuming ---
 
     async def cancel(self, job_id: str) -> Head:
-        """Store the request to cancel a job. One that has not started ends at once."""
+        """Store the request to cancel a job. One that has not started is cancelled at once."""
         connection = self.connection
         while True:
             job = await self.find(job_id)

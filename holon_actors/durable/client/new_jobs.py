@@ -64,7 +64,7 @@ def new_job(
     is_valid: bool = False,
 ) -> NewJob:
     """Return a job for a flow, a function, or the name of a flow. It has the context, the trace and
-    the caller of the running code. `name` replaces that of the flow, and `is_valid` says that
+    the caller of the running code. `name` replaces that of the flow, and `is_valid` means that
     `data` has been validated. Call `schedule` before it is written.
 
     Raises `FlowInputError`, `CodecError`, `NameNeeded` and `ConfigError`.

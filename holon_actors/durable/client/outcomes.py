@@ -19,8 +19,8 @@ from holon_actors.storage.store import Row
 __all__ = ["Outcomes", "not_found"]
 
 _FIRST_POLL_S = 0.02
-_POLLS_FOR_OWN = 10  # between two looks at the jobs that run here, in case they were taken over
-_JOBS_PER_S = 2_500  # that are looked at; with more callers, each waits longer
+_POLLS_FOR_LOCAL = 10  # between two checks of the jobs that run here, in case they were taken over
+_JOBS_PER_S = 2_500  # that are checked; with more callers, each waits longer
 _UNCLAIMED_S = 5.0
 
 _log = logging.getLogger("holon_actors.durable")
@@ -34,7 +34,7 @@ def not_found(job_id: str) -> JobNotFound:
 
 
 class Outcomes:
-    """Polls the heads of all jobs that somebody waits for, with one read."""
+    """Polls the rows of all jobs that a caller waits for, with one read."""
 
     def __init__(self, connection: StoreConnection, context: Context | None = None) -> None:
         self._connection = connection
@@ -45,7 +45,7 @@ class Outcomes:
         self.is_local: Callable[[str], bool] = lambda job_id: False
 
     async def wait(self, job_id: str, *, is_local: bool = False) -> FinalState:
-        """Return when a job has finished or paused. `is_local` says that `notify` will probably come.
+        """Return when a job has finished or paused. If it `is_local`, `notify` is expected.
 
         Raises `JobNotFound` and `StoreUnavailable`.
         """
@@ -76,7 +76,7 @@ class Outcomes:
                 future.set_result((head, outcome))
 
     def close_if_idle(self) -> None:
-        """End the task that polls, unless somebody waits."""
+        """Cancel the polling task, unless a caller waits."""
         if self._poller is not None and not self._waiting:
             self._poller.cancel()
             self._poller = None
@@ -93,7 +93,7 @@ class Outcomes:
                 waiting = {
                     job_id: list(futures)
                     for job_id, futures in self._waiting.items()
-                    if polls % _POLLS_FOR_OWN == 0 or not self.is_local(job_id)
+                    if polls % _POLLS_FOR_LOCAL == 0 or not self.is_local(job_id)
                 }
                 delay_s = max(min(2 * delay_s, POLL_S), len(waiting) / _JOBS_PER_S)
                 started = connection.local_time()
@@ -105,7 +105,7 @@ class Outcomes:
                 self._poller = None
 
     async def _notify_all(self, waiting: dict[str, list[asyncio.Future[FinalState]]]) -> None:
-        """Look at the jobs. An outage only delays callers: their jobs continue after it."""
+        """Check the jobs. An outage only delays callers: their jobs continue after it."""
         states: list[FinalState | Exception]
         try:
             states = await self._read(list(waiting))
@@ -122,7 +122,7 @@ class Outcomes:
                 await self._warn_if_unclaimed(state[0])
 
     async def _warn_if_unclaimed(self, head: Head) -> None:
-        """Say once per flow why a caller may wait for ever."""
+        """Log once per flow why a caller may wait for ever."""
         is_late = (
             head.ready_at is not None and self._connection.now() - head.ready_at > _UNCLAIMED_S
         )
@@ -135,7 +135,7 @@ class Outcomes:
                 _log.warning("job %r is awaited, but stays queued: %s", head.id, why)
 
     async def _read(self, job_ids: list[str]) -> list[FinalState | Exception]:
-        """Return the heads of jobs, each with its outcome from the same snapshot."""
+        """Return the rows of jobs, each with its outcome from the same snapshot."""
         wanted = [key(job_id) for job_id in job_ids for key in (keys.head, keys.outcome)]
         rows = await self._connection.get(wanted)
         return [_final_state_of(*each) for each in zip(job_ids, rows[::2], rows[1::2], strict=True)]

@@ -19,17 +19,16 @@ async def read_records(
 ) -> list[Record]:
     """Return the records of a job. Without `results`, they lack the large ones."""
     found = {}
-    async for rows in connection.scan(
-        keys.under(keys.records(job_id)), retry_config_errors=retry_config_errors
-    ):
+    wanted = keys.under(keys.records(job_id))
+    async for rows in connection.scan(wanted, retry_config_errors=retry_config_errors):
         for row in rows:
             record = Record.of(row.value)
             record.data = record.inline
             found[keys.number(record.seq)] = record
     if results and any(record.is_large for record in found.values()):
-        async for rows in connection.scan(
-            keys.under(keys.results(job_id)), _RESULTS_PAGE, retry_config_errors=retry_config_errors
-        ):
+        wanted = keys.under(keys.results(job_id))
+        pages = connection.scan(wanted, _RESULTS_PAGE, retry_config_errors=retry_config_errors)
+        async for rows in pages:
             for row in rows:
                 if (owner := found.get(row.key[-8:])) is not None:
                     owner.data = row.value

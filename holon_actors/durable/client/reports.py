@@ -1,4 +1,4 @@
-"""What a store tells about its jobs."""
+"""What a store reports about its jobs."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class StepInfo:
 @wire_named("holon_actors.durable.reports.InvalidEvent")
 @dataclass(frozen=True, slots=True)
 class InvalidEvent:
-    """An event that was set aside, because it is not valid for the type that the job waits for."""
+    """An event that was rejected, because it is not valid for the type that the job waits for."""
 
     name: str
     value: Any  # as plain data

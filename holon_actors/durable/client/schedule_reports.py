@@ -18,7 +18,7 @@ class ScheduleInfo:
 
     name: str
     flow: str
-    expression: str  # the cron expression, or a text such as "every 10s"
+    expression: str  # the cron expression, or a string such as "every 10s"
     tz: str
     last_at: float | None  # the scheduled time of the last job
     last_job: str | None  # its id; the job may have expired

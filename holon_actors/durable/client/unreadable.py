@@ -1,4 +1,4 @@
-"""Jobs whose head row is damaged, or has a newer format. An engine skips them."""
+"""Jobs whose row is damaged, or has a newer format. An engine skips them."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ _log = logging.getLogger("holon_actors.durable")
 
 
 class Unreadable:
-    """Reads head rows, and logs each one that cannot be read once."""
+    """Decodes the rows of jobs, and logs each one that cannot be read once."""
 
     def __init__(self) -> None:
         self.keys: set[bytes] = set()
 
     def job_of(self, row: Row | None) -> JobRows | None:
-        """Return the job of a head row, or None if there is no row or it cannot be read."""
+        """Return the job in a row, or None if there is no row or it cannot be read."""
         if row is None:
             return None
         try:

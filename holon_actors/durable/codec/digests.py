@@ -2,7 +2,7 @@
 
 A value is reduced to its *content*: plain values that msgpack packs in only one way. The digest is
 BLAKE2b of those bytes. A list and a tuple have the same content, and so have an object and a dict
-of its fields. A type that msgpack lacks becomes a list that begins with a tag.
+of its fields. A type that msgpack lacks becomes a list that starts with a tag.
 """
 
 from __future__ import annotations
@@ -132,8 +132,8 @@ def _arity(flow: Flow[Any, Any]) -> int:
 
 
 def _bound(parameters: Parameters, value: Any) -> tuple[dict[str, Any], tuple[Any, ...]] | None:
-    """Return the arguments by name, and those for `*args`. Returns None if the input does not
-    fit.
+    """Return the arguments by name, and those for `*args`. Returns None if the input does not match
+    the parameters.
     """
     try:
         call = bind_input("", parameters, value)
@@ -217,7 +217,7 @@ def _factory_default(factory: Any) -> _Default | None:
         return _Default(empty_of=factory)
     try:
         return _Default(factory()) if _is_constant(factory) else None
-    except Exception:  # noqa: BLE001  # it needs arguments, say
+    except Exception:  # noqa: BLE001  # for example, it needs arguments
         return None
 
 
@@ -312,7 +312,7 @@ def _content(value: Any, depth_left: int) -> Any:
 
 
 def _float(value: Any, depth_left: int) -> float:
-    return math.nan if math.isnan(value) else float(value)  # processors differ in the sign of NaN
+    return math.nan if math.isnan(value) else float(value)  # CPUs differ in the sign of NaN
 
 
 def _bytes(value: Any, depth_left: int) -> Any:
@@ -366,7 +366,9 @@ def _model(value: Any, depth_left: int) -> Any:
 
 
 def _member(value: Enum, depth_left: int) -> Any:
-    """A member counts by its text, or else by its name: the numbers of `auto()` may change."""
+    """A member counts by its string value, or else its name: the numbers of `auto()` may
+    change.
+    """
     if isinstance(value, Flag) or type(value.value) is str:
         return value.value
     return _tagged("member", value.name)

@@ -39,12 +39,10 @@ FORMAT = 1
 
 Record = dict[str, Any]
 
-_DETAILS_BYTES_MAX = (
-    1024 * 1024
-)  # bytes for the details of an exception and of all that it contains
+_DETAILS_BYTES_MAX = 1024 * 1024  # for an exception and all that it contains
 _PART_BYTES_MAX = 256 * 1024
 _TEXT_CHARS_MAX = 100_000
-_TEXT_CHARS_MIN = 200  # of a message, when there is no room left
+_TEXT_CHARS_MIN = 200  # of a message, when the size limit is used up
 _FRAMES_CHARS_MAX = 16_000
 _ITEMS_MAX = 256  # arguments, attributes, notes or validation errors of one exception
 _ERRORS_MAX = 1000

@@ -73,7 +73,7 @@ VALUE_BYTES_MAX = 16 * 1024 * 1024
 
 _HEADER_SIZE = 2
 _VALIDATED = 1  # a job's input that the flow's hints have accepted
-_EXACT_JSON = 2  # the value is a JSON text with more digits than a float has, or with bytes
+_EXACT_JSON = 2  # the value is a JSON string with more digits than a float has, or with bytes
 
 _CLASSES = "_stored_classes"  # in a flow: its classes, and the registry's generation that has them
 _INPUT_TYPES = "_stored_input_types"
@@ -259,7 +259,7 @@ def load_untyped(data: bytes) -> Any:
 
 
 def load_plain(data: bytes, *, allow_nan: bool = False) -> Any:
-    """Return a stored value as JSON data. A part that has no JSON form becomes a short text. NaN
+    """Return a stored value as JSON data. A part that has no JSON form becomes a short string. NaN
     and the infinities become None, unless `allow_nan` is true.
     """
     walk = _walk_keeping_nan if allow_nan else _walk
@@ -299,7 +299,7 @@ _walk_keeping_nan = json_walker(convert_other=_json_other, convert_key=_json_key
 
 def load_as(data: bytes, hint: Any) -> Any:
     """Return a stored value, validated and converted for a type hint. JSON is converted to classes
-    and dates, but nothing else is converted to a bool, and no bool or text to a number.
+    and dates, but nothing else is converted to a bool, and no bool or string to a number.
 
     Raises:
         ValueError: the value is not valid for the hint, or is a `CodecError`.
@@ -351,7 +351,7 @@ class _Validator:
 
 
 def _is_wrong_scalar(detail: dict[str, Any]) -> bool:
-    if "[key]" in detail["loc"]:  # JSON has only text as keys
+    if "[key]" in detail["loc"]:  # JSON has only strings as keys
         return False
     wrong = {"bool_type": (str, int, float), "int_type": (str, bool), "float_type": (str, bool)}
     return type(detail["input"]) in wrong.get(detail["type"], ())

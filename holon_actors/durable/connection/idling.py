@@ -41,8 +41,8 @@ class Idle(NamedTuple):
 
     delay_s: float
     max_idle_s: float = math.inf
-    timers: Sequence[bytes] = ()  # prefixes of keys that go on with a time
-    watches_leases: bool = False  # the end of a lease is such a time
+    timers: Sequence[bytes] = ()  # prefixes of keys that continue with a time
+    watches_leases: bool = False  # the expiry of a lease is such a time
     renewal: Renewal | None = None
 
 

@@ -1,4 +1,4 @@
-"""The actors of a durable engine: a supervisor, and a child for each thing that it does repeatedly.
+"""The actors of a durable engine: a supervisor, and a child for each periodic task.
 
     durable -+- lease       renews the engine's lease
              +- poller      takes over from dead engines, wakes jobs and claims them
@@ -45,50 +45,48 @@ _DUE = _Due()
 
 
 class PeriodicTaskActor(Actor):
-    """Does one duty."""
+    """Runs one periodic task."""
 
-    def __init__(self, periodic_task: PeriodicTask, connection: StoreConnection) -> None:
-        self._periodic_task = periodic_task
+    def __init__(self, task: PeriodicTask, connection: StoreConnection) -> None:
+        self._task = task
         self._connection = connection
         self._timer: Cancellable | None = None
 
     def started(self) -> None:
-        """Begin after a moment, which also paces restarts."""
-        self._periodic_task.actor = self.ref
-        self._periodic_task.is_due = False
+        """Start after a short delay, which also paces restarts."""
+        self._task.actor = self.ref
+        self._task.is_due = False
         self._timer = self.schedule(POLL_S, _DUE)
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Do the work, and plan the next time."""
+        """Do the work, and schedule the next run."""
         if message is not _DUE:
             self.unhandled(message)
             return
         if self._timer is not None:
             self._timer.cancel()
-        periodic_task = self._periodic_task
+        task = self._task
         connection = self._connection
-        periodic_task.is_due = False
+        task.is_due = False
         started = connection.local_time()
-        delay = await periodic_task.work()
-        if periodic_task.is_due:
+        delay = await task.work()
+        if task.is_due:
             return
         if isinstance(delay, Idle):
-            parked = park(
-                connection.store, delay, connection.local_time() - started, periodic_task.trigger
-            )
+            parked = park(connection.store, delay, connection.local_time() - started, task.trigger)
             self._timer = parked or self.schedule(delay.delay_s, _DUE)
         else:
             self._timer = self.schedule(delay, _DUE)
 
     def stopped(self) -> None:
         """Take no further requests."""
-        self._periodic_task.actor = None
+        self._task.actor = None
         if self._timer is not None:
             self._timer.cancel()
 
 
 class DurableSupervisor(Supervisor):
-    """Keeps the duties of an engine going. `on_stop` is called when it has stopped."""
+    """Supervises the periodic tasks of an engine. `on_stop` is called when it has stopped."""
 
     def __init__(
         self,
@@ -97,14 +95,12 @@ class DurableSupervisor(Supervisor):
         on_stop: Callable[[], None],
     ) -> None:
         children = [
-            Child(
-                PeriodicTaskActor, periodic_task, connection, name=periodic_task.name, shutdown=0.0
-            )
-            for periodic_task in periodic_tasks
+            Child(PeriodicTaskActor, task, connection, name=task.name, shutdown=0.0)
+            for task in periodic_tasks
         ]
         super().__init__(children, OneForOne(max_restarts=1_000, window=1.0))
         self._on_stop = on_stop
 
     def stopped(self) -> None:
-        """Tell the engine."""
+        """Notify the engine."""
         self._on_stop()

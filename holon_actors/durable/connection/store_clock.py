@@ -11,7 +11,7 @@ _SLEW_MAX_S = 1.0
 
 class StoreClock:
     """The store's time between two reads. It lies between a lower and an upper bound, as it is not
-    known at which moment of a read the store has looked at its clock.
+    known at which moment of a read the store has read its clock.
     """
 
     def __init__(self) -> None:
@@ -19,7 +19,7 @@ class StoreClock:
         self._at: float | None = None
 
     def observe(self, started: float, finished: float, now: float) -> None:
-        """Take in the time `now` of a read that took from `started` to `finished`, by local time."""
+        """Record the store's time `now`, read between the local times `started` and `finished`."""
         lower = now - finished
         upper = now - started + (finished - started) * _SLEW
         if self._at is not None:

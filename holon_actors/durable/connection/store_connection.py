@@ -21,8 +21,8 @@ from holon_actors.util.loop_clock import precise_clock
 
 __all__ = ["POLL_S", "StoreConnection"]
 
-POLL_S = 0.2  # between two looks at what other engines have done
-UNAVAILABLE_S = 30.0  # after which a method gives up
+POLL_S = 0.2  # between two polls for what other engines have done
+UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
 _BATCH_WRITES = 1_000
 _BATCH_BYTES = 16 << 20
 _HALVED_MIN = 16  # writes
@@ -61,7 +61,7 @@ class StoreConnection:
         self._queue: list[_Queued] = []
         self._batch: list[_Queued] = []  # in flight
         self._committer: asyncio.Task[None] | None = None
-        self._last_commit = (0.0, 0.0)  # when it began and ended
+        self._last_commit = (0.0, 0.0)  # when it started and finished
         self._last_ordered = 0.0
 
     # --- time and randomness ---
@@ -80,7 +80,7 @@ class StoreConnection:
         return self._clock.latest(local) + self._clock.margin(local) + seconds
 
     def note_time(self, now: float) -> None:
-        """Take in the exact time of the store's clock, which only a simulation knows."""
+        """Record the exact time of the store's clock, which only a simulation knows."""
         local = self.local_time()
         self._clock.observe(local, local, now)
 
@@ -90,7 +90,7 @@ class StoreConnection:
         return self._last_ordered
 
     def new_row_version(self) -> int:
-        """Return a new stamp."""
+        """Return a new row version."""
         return self.rng.getrandbits(63) or 1
 
     # --- reading ---
@@ -135,11 +135,8 @@ class StoreConnection:
         """Yield the rows of a range in pages. Each page is a snapshot of its own."""
         start = wanted.start
         while True:
-            (rows,) = (
-                await self.read(
-                    [Range(start, wanted.end, page)], retry_config_errors=retry_config_errors
-                )
-            ).rows
+            ranges = [Range(start, wanted.end, page)]
+            (rows,) = (await self.read(ranges, retry_config_errors=retry_config_errors)).rows
             if rows:
                 yield rows
             if len(rows) < page:
@@ -150,14 +147,14 @@ class StoreConnection:
 
     def write(self, write: Write, *, retry_config_errors: bool = False) -> asyncio.Future[bool]:
         """Commit a write together with the others that wait. The result is False if the guarded row
-        has another stamp than expected, also if somebody has changed it since this write was
-        applied without a response.
+        has another version than expected, also if another writer has changed it since this write
+        was applied without a response.
         """
         queued = _Queued(write, self.loop.create_future(), retry_config_errors)
         self._queue.append(queued)
         if self._committer is None:
             task = self.loop.create_task(self._commit(), context=self._context.copy())
-            self._committer = None if task.done() else task  # an eager task may have ended
+            self._committer = None if task.done() else task  # an eager task may have finished
         return queued.applied
 
     async def _commit(self) -> None:
@@ -199,7 +196,7 @@ class StoreConnection:
                 queued.applied.set_exception(error)
 
     def _first_batch_size(self) -> int:
-        """Return the most writes for a commit that follows a pause.
+        """Return the maximum number of writes for a commit that follows an idle period.
 
         Writers that share every commit all wait at the same time, while the event loop is idle. As
         two groups, one runs during the commit of the other. That costs a further commit, which
@@ -262,13 +259,13 @@ class StoreConnection:
         self._queue[:0] = [queued for queued in batch if not queued.applied.done()]
 
     def detach(self, applied: asyncio.Future[bool]) -> None:
-        """Go on with a write as background work, because its caller has stopped waiting."""
+        """Continue a write as background work, because its caller has stopped waiting."""
         for queued in (*self._batch, *self._queue):
             if queued.applied is applied:
                 queued.retries_config_errors = True
 
     def close(self) -> None:
-        """Give up the writes that are not committed yet, except those that a caller waits for."""
+        """Cancel the writes that are not committed yet, except those that a caller waits for."""
         unfinished = (*self._batch, *self._queue)
         for queued in unfinished:
             if queued.retries_config_errors:
@@ -314,10 +311,11 @@ class StoreConnection:
 
 
 def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:
-    """Return a source of stamps and ids. In a simulation they do not come from the tape, as they
-    have to differ also when a failing run is shrunk.
+    """Return a source of row versions and ids. In a simulation they do not come from the tape, as
+    they have to differ also when a failing run is shrunk.
     """
     seed = None
     if is_simulated(loop):
-        seed = vars(loop)["holon_store_links"] = vars(loop).get("holon_store_links", 0) + 1
+        key = "holon_store_connections"
+        seed = vars(loop)[key] = vars(loop).get(key, 0) + 1
     return random.Random(seed)  # noqa: S311  # unique, but no secret

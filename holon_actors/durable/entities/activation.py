@@ -1,8 +1,8 @@
-"""An entity in the memory of its owner. Its actor takes one ask, or one look at the inbox, at a
+"""An entity in the memory of its owner. Its actor takes one ask, or one check of the inbox, at a
 time.
 
-A turn changes the ledger at once, and its reply waits in `Commits`. So a plain handler goes on with
-the next message while a commit is in flight.
+A turn changes the write buffer at once, and its reply waits in `Commits`. So a plain handler
+continues with the next message while a commit is in flight.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def reused(message_id: str, use: str = "another message") -> KeyReused:
 
 
 def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
-    """Return the response to an ask whose id has been used."""
+    """Return the reply to an ask whose id has been used."""
     if used.digest != ask.digest:
         return failed(reused(ask.id or ""))
     if used.reply is None:
@@ -60,7 +60,7 @@ class Turn(DeadLetterSuppression):
     number: int
     deadline: float | None  # by the local clock
     waiting: list[asyncio.Future[Reply]]
-    id_key: bytes | None  # the row that tells whether it was applied before, if it may have been
+    id_key: bytes | None  # the row that shows whether it was applied before, if it may have been
     lookup: asyncio.Future[Snapshot] | None
 
     def __repr__(self) -> str:
@@ -72,7 +72,7 @@ class Passivate(DeadLetterSuppression):
 
 
 class Activation:
-    """One period in which a host owns an entity."""
+    """One period in which an entity host owns an entity."""
 
     def __init__(
         self, host: EntityHost, kind: EntityType, buffer: WriteBuffer, loaded: Loaded
@@ -91,7 +91,7 @@ class Activation:
         self.closed: asyncio.Future[None] = host.connection.loop.create_future()
         self._asks: dict[bytes, Turn] = {}  # without a reply yet, by token
         self._ask_count = 0
-        self._follow_inbox = 0  # the asks up to this number came before the last look at the inbox
+        self._follow_inbox = 0  # the asks up to this number came before the last check of the inbox
         self._retried: dict[bytes, int] = {}  # the last attempt of asks that had several
         # The ids of turns that a lookup may have missed: each until its write is committed and the
         # asks that had arrived by then are handled.
@@ -261,7 +261,7 @@ class Activation:
         self._committed_ids.append((self._ask_count, key))
 
     def apply(self, handled: Handled) -> bool:
-        """Put what a turn has done into the ledger. Returns whether it has changed anything."""
+        """Put the changes of a turn into the write buffer. Returns whether there are any."""
         effects = handled.effects
         buffer = self.buffer
         connection = self.host.connection
@@ -283,7 +283,7 @@ class Activation:
             if not future.done():
                 future.set_result(reply if is_owner else MOVED)
 
-    # --- ending ---
+    # --- passivation ---
 
     def passivate(self) -> None:
         """Release the entity after the turns that wait now."""
@@ -292,7 +292,7 @@ class Activation:
             self.tell(Passivate())
 
     async def release(self) -> None:
-        """Call `stopped`, and give up the ownership."""
+        """Call `stopped`, and release the entity."""
         replied: asyncio.Future[bool] = self.host.connection.loop.create_future()
         if self._asks:
             self.commits.after_commit(replied.set_result)
@@ -304,7 +304,7 @@ class Activation:
         self.drop()
 
     def drop(self) -> None:
-        """Forget the entity without another write. Its callers look for the owner again."""
+        """Forget the entity without another write. Its callers look up the owner again."""
         if self.closed.done():
             return
         self.is_closing = True
@@ -324,7 +324,7 @@ class EntityActor(Actor):
         self._activation = activation
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
-        """Handle an ask, the stored messages that are due, or the end of the activation."""
+        """Handle an ask, the stored messages that are due, or the passivation."""
         activation = self._activation
         if type(message) is Turn:
             return activation.take(message)

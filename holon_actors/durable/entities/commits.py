@@ -1,8 +1,8 @@
 """Commits the turns of one activation, and holds their replies back until they may be sent.
 
-One operation is in flight at a time, for all turns that ended before it began: a write if they have
-changed something, and else a read of the head row. Either shows that the activation still owned the
-entity after those turns, so no reply is stale.
+One operation is in flight at a time, for all turns that finished before it started: a write if they
+have changed something, and else a read of the entity's row. Either shows that the activation still
+owned the entity after those turns, so no reply is stale.
 """
 
 from __future__ import annotations
@@ -88,13 +88,13 @@ class Commits:
             self._host.call_soon(self._flush)
 
     def confirm(self, heads: Sequence[Row]) -> bool:
-        """Return whether a read of the head row shows the last write, and fence if it does not."""
+        """Return whether a read of the entity's row shows the last write, and fence if not."""
         if not any(row.stamp == self._buffer.row_version for row in heads):
             self.fence()
         return not self.is_fenced
 
     def fence(self) -> None:
-        """Write nothing any more, and tell all who wait."""
+        """Write nothing any more, and notify all waiters."""
         if not self.is_fenced:
             self.is_fenced = True
             waiting = [*(self._in_flight or ()), *self._next]

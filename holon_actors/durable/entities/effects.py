@@ -1,7 +1,7 @@
 """What a handler has asked for during its turn, apart from changes of the state.
 
 Values are serialized at once, so that an error names the line that caused it, and so that the
-handler may go on changing them.
+handler may continue to change them.
 """
 
 from __future__ import annotations

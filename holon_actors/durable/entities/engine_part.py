@@ -21,7 +21,7 @@ __all__ = ["Entities"]
 
 
 class Entities:
-    """The entity classes of an engine, their host once it runs, and a router per event loop."""
+    """An engine's entity classes, its entity host once it runs, and a router per event loop."""
 
     def __init__(
         self, engine: EntityEngine, classes: Iterable[type[Entity[Any]]], max_active: int

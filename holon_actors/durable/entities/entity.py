@@ -38,7 +38,7 @@ class Entity(Generic[S]):
     of this class is committed together with its reply, or not at all if it raises.
 
     The options of a subclass are `name` (in the store; by default that of the class), `version` (of
-    the state, see `upgrade`) and `idle_timeout` (after which it leaves the memory, by default
+    the state, see `upgrade`) and `idle_timeout` (after which it is passivated, by default
     "2min"): `class Account(Entity[Balance], version=2)`.
     """
 
@@ -100,7 +100,7 @@ class Entity(Generic[S]):
         """
 
     def stopped(self) -> Any:
-        """Called when the entity leaves the memory, but not after a crash or a failed turn. May be
+        """Called when the entity is passivated, but not after a crash or a failed turn. May be
         `async`. It cannot change the state.
         """
 
@@ -129,7 +129,8 @@ class Entity(Generic[S]):
         every: Duration | None = None,
     ) -> None:
         """Have this entity receive a message `after` a duration or `at` a time, and then `every`
-        interval. `every` alone begins after one interval. It replaces a reminder with this name.
+        interval. `every` alone first fires after one interval. It replaces a reminder with this
+        name.
 
         A reminder survives restarts and never fires early. After an outage it fires once.
         """

@@ -1,4 +1,4 @@
-"""Hosts entities in an engine: activates them, takes asks for them, and lets them go."""
+"""Hosts entities in an engine: activates them, takes asks for them, and passivates them."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ class EntityHost:
         self.reads = SharedReads(connection, tasks.spawn)
         # By type, and then by key with the one that was used last at the end.
         self.active: dict[str, OrderedDict[str, Activation]] = {n: OrderedDict() for n in types}
-        self.unreadable: dict[Name, int] = {}  # with the stamp of the head
+        self.unreadable: dict[Name, int] = {}  # with the version of the entity's row
         self.counts: Counter[tuple[str, str]] = Counter()  # of turns, by type and outcome
         self.dead_letters: Counter[str] = Counter()
         self.is_draining = False
@@ -151,7 +151,7 @@ class EntityHost:
         self._soon: list[Callable[[], None]] = []
 
     async def start(self, system: ActorSystem) -> None:
-        """Open the resources of the entities, and put the offer into the lease."""
+        """Open the resources of the entities, and announce the hosted types in the lease."""
         for kind in self.types.values():
             for hook in kind.needs:
                 await self.resources_of(kind, hook)
@@ -170,7 +170,7 @@ class EntityHost:
 
     @property
     def hosts(self) -> Hosts:
-        """All hosts, as of the last poll."""
+        """All entity hosts, as of the last poll."""
         peers = self.leases.peers
         if peers is not self._hosts_of:
             self._hosts = Hosts(peers.leases)
@@ -224,11 +224,11 @@ class EntityHost:
             self.poller.note_due(buffer.head.wake_at)
 
     def poll_soon(self) -> None:
-        """Look for stored messages without waiting for the next poll."""
+        """Poll for stored messages without waiting for the next poll."""
         self._polling.trigger()
 
     def forget(self, activation: Activation) -> None:
-        """Remove an activation that has ended."""
+        """Remove an activation that is closed."""
         of_type = self.active[activation.name.type]
         if of_type.get(activation.name.key) is activation:
             del of_type[activation.name.key]
@@ -255,8 +255,8 @@ class EntityHost:
         return future
 
     def activate(self, name: Name, *, is_for_turn: bool = False) -> asyncio.Future[Reply]:
-        """Own an entity, unless another host does. A host that drains does so only for one of its
-        turns in flight, which could not finish otherwise.
+        """Own an entity, unless another entity host does. One that drains does so only for one of
+        its turns in flight, which could not finish otherwise.
         """
         future: asyncio.Future[Reply] = self.connection.loop.create_future()
         if name not in self._activating:
@@ -312,10 +312,10 @@ class EntityHost:
         return Reply("ok", activation=activation.number)
 
     async def _claim(self, buffer: WriteBuffer) -> bool:
-        """Write the head, with a stamp that it can never have again.
+        """Write the entity's row, with a row version that it can never have again.
 
-        The head of an entity without state is deleted on release. A late copy of the write that has
-        created it would then restore its stamp, and a write of this activation would pass.
+        The row of an entity without state is deleted on release. A late copy of the write that has
+        created it would then restore its row version, and a write of this activation would pass.
         """
         connection = self.connection
         is_new = buffer.row_version == ABSENT
@@ -331,7 +331,7 @@ class EntityHost:
             return kind.load(name, data, head.version) if head.version else kind.new_state()
         except StateUnreadable as error:
             if self.unreadable.get(name) != row_version:
-                _log.error("%s", error)  # the message says it all
+                _log.error("%s", error)  # the message has all details
             self.unreadable[name] = row_version
             if len(self.unreadable) > _UNREADABLE_REMEMBERED:
                 del self.unreadable[next(iter(self.unreadable))]
@@ -361,7 +361,7 @@ class EntityHost:
             self.touch(activation)  # so that the search for the next one does not find it first
 
     def _passivate_excess(self) -> None:
-        """Passivate the entities that were idle longest. One whose first ask is still on its way
+        """Passivate the entities that were idle longest. One whose first ask is still in flight
         stays, or else callers could displace each other's entities for ever.
         """
         new_since = self.connection.local_time() - _FIRST_ASK_S
@@ -376,7 +376,7 @@ class EntityHost:
             self._passivate(found)
 
     async def _passivate_some(self) -> Idle:
-        """Passivate idle entities, and hand over those that belong on another host."""
+        """Passivate idle entities, and hand over those that belong on another entity host."""
         now = self.connection.local_time()
         for entity_type, of_type in self.active.items():
             idle_since = now - self.types[entity_type].idle_timeout_s
@@ -389,21 +389,21 @@ class EntityHost:
                     self._passivate(oldest)
         self._passivate_excess()
         self._rebalance()
-        ends = [
+        idle_deadlines = [
             next(iter(of_type.values())).used_at + self.types[entity_type].idle_timeout_s
             for entity_type, of_type in self.active.items()
             if of_type
         ]
         has_work = self._to_examine or self.active_count > self._max_active
-        return Idle(_TICK_S, 0.0 if has_work else min(ends, default=math.inf) - now)
+        return Idle(_TICK_S, 0.0 if has_work else min(idle_deadlines, default=math.inf) - now)
 
     def _rebalance(self) -> None:
         hosts = self.hosts
         others = [each[:4] for each in hosts.by_engine.values() if each.engine != self.id]
         if others != self._balanced_for:
             self._balanced_for = others
-            everyone = (each for of_type in self.active.values() for each in of_type.values())
-            self._to_examine = deque(everyone if others else ())
+            activations = (each for of_type in self.active.values() for each in of_type.values())
+            self._to_examine = deque(activations if others else ())
         handed_over = 0
         for _ in range(min(len(self._to_examine), _EXAMINED)):
             activation = self._to_examine.popleft()
@@ -418,7 +418,7 @@ class EntityHost:
 
     @property
     def has_successors(self) -> bool:
-        """True if other hosts can take all types of this one."""
+        """True if other entity hosts can take all types of this one."""
         others = [h for h in self.hosts.by_engine.values() if h.engine != self.id and h.address]
         able = {name for host in others if not host.is_draining for name in host.versions}
         return able.issuperset(self.types)
@@ -429,7 +429,7 @@ class EntityHost:
         return found is not None and found.is_closing and found.turns.is_stopping
 
     def rejects_asks_of(self, name: Name | None) -> bool:
-        """Return True for a `stopped` hook late in a drain. Hooks that ask each other would go on
+        """Return True for a `stopped` hook late in a drain. Hooks that ask each other would keep
         activating each other's entities.
         """
         return self._drain_rounds > _DRAIN_ROUNDS and self.is_stopping(name)
@@ -442,14 +442,14 @@ class EntityHost:
         with suppress(TimeoutError):
             async with asyncio.timeout(None if timeout_s is None else max(timeout_s, POLL_S)):
                 while self.active_count or self._activating:
-                    everyone = [each for of in self.active.values() for each in of.values()]
-                    self._drain_rounds += bool(everyone)
-                    for activation in everyone:
+                    activations = [each for of in self.active.values() for each in of.values()]
+                    self._drain_rounds += bool(activations)
+                    for activation in activations:
                         activation.passivate()
-                    for activation in everyone:
+                    for activation in activations:
                         await asyncio.shield(activation.closed)
-                    await asyncio.sleep(0 if everyone else 0.01)
-                await self.poller.empty_outbox()  # this may be the last host
+                    await asyncio.sleep(0 if activations else 0.01)
+                await self.poller.empty_outbox()  # this may be the last entity host
 
     def abort(self) -> None:
         """Forget all entities without a write. They are free once the engine's lease is gone."""

@@ -46,7 +46,7 @@ class Inbox:
     """The stored messages and the reminders of one activation."""
 
     def __init__(self, activation: Activation) -> None:
-        self.is_busy = False  # a look is in the mailbox, or is going on
+        self.is_busy = False  # a check is in the mailbox, or is running
         self._activation = activation
         self._markers: dict[bytes, None] = {}  # deleted once all that they announce is handled
         self._has_backlog = False
@@ -57,7 +57,7 @@ class Inbox:
         self.check_soon()
 
     def check_soon(self, key: bytes | None = None) -> None:
-        """Have the inbox looked at. `key` is that of a signal which announces a message."""
+        """Have the inbox checked. `key` is that of an inbox marker, which announces a message."""
         if key is not None:
             self._markers[key] = None
         if not self.is_busy and not self._activation.is_closing:
@@ -80,7 +80,7 @@ class Inbox:
         """Handle the messages that are stored now, unless one fails and waits for its retry.
         Returns whether there may be later ones.
 
-        It ends early at the local time `until`, and if the entity is to be released and no ask
+        It returns early at the local time `until`, and if the entity is to be released and no ask
         waits.
         """
         activation = self._activation

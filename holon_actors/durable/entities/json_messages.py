@@ -15,8 +15,8 @@ __all__ = [
 
 @message(name="holon.entities.Json")
 class JsonMessage:
-    """Stands for the message that a JSON text describes. The host builds that, as for `holon
-    ask`.
+    """Stands for the message that a JSON string describes. The entity host builds it, as it does
+    for `holon ask`.
     """
 
     text: str

@@ -1,4 +1,4 @@
-"""What callers and hosts of entities send each other."""
+"""What callers and entity hosts send each other."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ _ANY_TEXT = "surrogatepass"
 
 @dataclass(slots=True)
 class Reply:
-    """A host's response."""
+    """An entity host's reply."""
 
-    status: str  # "ok"; "error"; or "moved", after which the caller looks for the owner again
+    status: str  # "ok"; "error"; or "moved", after which the caller looks up the owner again
     data: bytes = b""  # the reply or the error
     activation: int = 0
 
@@ -26,13 +26,13 @@ MOVED = Reply("moved")
 
 
 def failed(error: BaseException) -> Reply:
-    """Return the response that raises an error in the caller."""
+    """Return the reply that raises an error in the caller."""
     return Reply("error", dump_error(error))
 
 
 @message(name="holon.entities.Activate")
 class Activate(Request[Reply]):
-    """Asks a host to own an entity. The response has the number of the activation."""
+    """Asks an entity host to own an entity. The reply has the number of the activation."""
 
     type: str
     key: str
@@ -63,7 +63,7 @@ register_message(AskEntity, name="holon.entities.Ask")
 
 @message(name="holon.entities.Escaped")
 class Escaped(Request[Reply]):
-    """A request whose key or id has a lone surrogate, which a link does not take. Its texts have a
+    """A request whose key or id has a lone surrogate, which a link rejects. Its strings have a
     character for each of their bytes.
     """
 

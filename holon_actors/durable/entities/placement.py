@@ -16,7 +16,7 @@ ENTITY_HOSTING = "entities"
 def capability(
     address: str | None, versions: dict[str, int], *, is_draining: bool
 ) -> dict[str, Any]:
-    """Return what a host announces in its lease."""
+    """Return what an entity host announces in its lease."""
     return {"address": address, "versions": versions, "draining": is_draining}
 
 
@@ -31,7 +31,7 @@ class HostInfo(NamedTuple):
 
 
 class Hosts:
-    """The hosts that have a lease, expired or not."""
+    """The entity hosts that have a lease, expired or not."""
 
     def __init__(self, leases: Iterable[Lease]) -> None:
         self.by_engine = {
@@ -43,12 +43,12 @@ class Hosts:
         }
 
     def of_type(self, entity_type: str) -> list[HostInfo]:
-        """Return the hosts of a type."""
+        """Return the entity hosts of a type."""
         return [host for host in self.by_engine.values() if entity_type in host.versions]
 
     def ranked(self, entity: Name, version: int) -> list[HostInfo]:
-        """Return the hosts that can activate an entity whose state has `version`, the preferred one
-        first: by rendezvous hashing, but those without an address last.
+        """Return the entity hosts that can activate an entity whose state has `version`, the
+        preferred one first: by rendezvous hashing, but those without an address last.
         """
         able = [
             host

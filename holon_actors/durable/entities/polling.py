@@ -1,4 +1,4 @@
-"""Looks for the work of entities that no caller brings: stored messages, reminders and the
+"""Polls for the work of entities that no caller brings: stored messages, reminders and the
 outbox.
 """
 
@@ -42,12 +42,12 @@ _log = logging.getLogger("holon_actors.durable")
 
 
 class EntityPoller:
-    """Finds the work of one host. When idle, it is one read."""
+    """Finds the work of one entity host. When idle, it is one read."""
 
     def __init__(self, host: EntityHost) -> None:
         self._host = host
         self._connection = host.connection
-        self._from: dict[str, bytes] = {}  # by type: behind the signals that are for others
+        self._from: dict[str, bytes] = {}  # by type: behind the timer rows for other engines
         self._due: float | None = None  # a reminder that comes before the next poll
         self._starting: dict[bytes, asyncio.Task[None]] = {}  # by the key in the outbox
 
@@ -58,7 +58,7 @@ class EntityPoller:
             self._host.poll_soon()
 
     async def poll(self) -> float | Idle:
-        """Look once. Returns the seconds until the next look."""
+        """Poll once. Returns the seconds until the next poll."""
         host = self._host
         connection = self._connection
         types = [] if host.is_draining else list(host.types)
@@ -116,9 +116,8 @@ class EntityPoller:
 
     async def empty_outbox(self) -> None:
         """Create all jobs that turns have submitted."""
-        async for rows in self._connection.scan(
-            keys.under(entity_layouts.OUTBOX), _ROWS, retry_config_errors=True
-        ):
+        outbox = keys.under(entity_layouts.OUTBOX)
+        async for rows in self._connection.scan(outbox, _ROWS, retry_config_errors=True):
             await self._start_jobs(rows)
 
     async def start_jobs(self, outbox_keys: Sequence[bytes]) -> None:
@@ -168,7 +167,7 @@ class EntityPoller:
             _log.error("%s: a job that it has submitted is now a dead letter: %s", name, error)
 
     async def _delete_empty_heads(self, rows: Sequence[Row]) -> None:
-        """Delete what is left of entities that a dead host had only read."""
+        """Delete what is left of entities that a dead entity host had only read."""
         connection = self._connection
         names = [Name(*unpack(row.value)) for row in rows]
         heads = await connection.get([name.head for name in names], retry_config_errors=True)
@@ -190,7 +189,7 @@ class EntityPoller:
         )
 
     async def delete_expired(self) -> float | Idle:
-        """Delete the ids whose time is over. Returns the seconds until the next call."""
+        """Delete the ids that have expired. Returns the seconds until the next call."""
         connection = self._connection
         now = self._connection.now()
         ranges = [

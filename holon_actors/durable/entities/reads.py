@@ -15,7 +15,7 @@ _READS_MAX = 200  # in one request
 
 
 class SharedReads:
-    """Each read begins after its call, and is retried until it succeeds."""
+    """Each read starts after its call, and is retried until it succeeds."""
 
     def __init__(
         self, connection: StoreConnection, spawn: Callable[[Coroutine[Any, Any, None]], Any]

@@ -37,7 +37,7 @@ R = TypeVar("R")
 
 
 class _Default(float):
-    """A default that can be told from the same number given by the caller."""
+    """A default that can be distinguished from the same number given by the caller."""
 
 
 ASK_TIMEOUT_S: float = _Default(30.0)
@@ -150,10 +150,10 @@ class EntityRef:
     ) -> Any:
         """Have the entity handle a message, and return its reply once the turn is durable.
 
-        The ask follows the entity through migrations and failures of hosts, and is applied once.
-        An ask with an `id` that was applied returns the first reply again, for the `retention` of
-        the engine. In a durable function an ask is a step: it has the step's idempotency key as its
-        id, and no timeout unless you give one.
+        The ask follows the entity through migrations and failures of entity hosts, and is applied
+        once. An ask with an `id` that was applied returns the first reply again, for the
+        `retention` of the engine. In a durable function an ask is a step: it has the step's
+        idempotency key as its id, and no timeout unless you give one.
 
         Raises the exception of the handler, which leaves the `id` free, or:
 
@@ -182,7 +182,7 @@ class EntityRef:
         return _routed(self._engine, "ask", name, message, limit_s, message_id, sender)
 
     async def send(self, message: object, id: str | None = None) -> None:  # noqa: A002
-        """Store a message for the entity, and return once it is durable. No host has to be running.
+        """Store a message for the entity, and return once it is durable. No entity host has to run.
 
         It is applied exactly once, or becomes a dead letter. Sends from one task keep their order,
         and a later ask is handled after them. A second send with the same `id` does nothing. In a
@@ -199,7 +199,7 @@ class EntityRef:
 
     async def history(self, after: int = 0) -> AsyncIterator[tuple[int, Any]]:
         """Yield the number and the value of each event that the entity has emitted, from the one
-        behind `after` to the newest. Events are numbered from 1. No host has to be running.
+        behind `after` to the newest. Events are numbered from 1. No entity host has to be running.
         """
         check_integer("history(after)", after, 0)
         async for each in self._engine._entities.router.history(self._name, after):

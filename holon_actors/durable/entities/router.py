@@ -50,8 +50,8 @@ __all__ = ["Router", "client_system"]
 _REMEMBERED = 10_000  # routes
 _MARK_S = 60.0  # for which a row outlasts the timeout of its caller
 _NO_TIMEOUT_MARK_S = 7 * 86_400.0
-_EXPIRED_LEASE_S = 3.0  # in which a host that is alive renews its lease after an outage
-_WAIT_LIMIT_IN_JOB_S = 30.0  # so that a job outlasts a restart of the only host, or a partition
+_EXPIRED_LEASE_S = 3.0  # in which a live entity host renews its lease after an outage
+_WAIT_LIMIT_IN_JOB_S = 30.0  # so a job outlasts a partition, or a restart of the only entity host
 _HISTORY_PAGE = 200
 
 
@@ -74,13 +74,13 @@ class _Search:
     deadline: float  # by the clock of the event loop
     doing: str = "waiting for its turn or for the store"
     without_host_since: float | None = None
-    # By engine: the end of its lease when it was first found unreachable.
+    # By engine: the expiry of its lease when it was first found unreachable.
     unreachable: dict[str, float] = field(default_factory=dict)
     last: AskEntity | None = None
 
     @property
     def wait_limit_s(self) -> float:
-        """The time for which it waits while there is no host, or its host is unreachable."""
+        """How long it waits while there is no entity host, or the owner is unreachable."""
         return 0.0 if self.job is None else _WAIT_LIMIT_IN_JOB_S
 
     def has_tried(self, activation: int) -> bool:
@@ -99,7 +99,7 @@ class Router:
         self._engine = engine
         self._sends = sends
         self._routes: dict[Name, _Route] = {}
-        self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set at its end
+        self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set when it finishes
         self._deadlines = Deadlines(connection)
         self._remote_calls = RemoteCalls(connection)
         self._closing_waits = ClosingWaits()
@@ -193,7 +193,7 @@ class Router:
             attempts += 1
 
     async def _wait_closed(self, local: Activation) -> bool:
-        """Wait for the end of an activation. Returns False if that waits for the caller."""
+        """Wait until an activation is closed. Returns False if that waits for the caller."""
         if (asking := _asking_entity()) is None:
             await asyncio.shield(local.closed)
             return True
@@ -202,8 +202,10 @@ class Router:
 
     def _next_attempt(self, search: _Search, activation: int) -> AskEntity:
         last = search.last
-        left_s = None if search.deadline == inf else search.deadline - self.connection.loop.time()
-        token, number = (self._mark(left_s), 0) if last is None else (last.token, last.attempt + 1)
+        deadline = search.deadline
+        remaining_s = None if deadline == inf else deadline - self.connection.loop.time()
+        token = self._new_token(remaining_s) if last is None else last.token
+        number = 0 if last is None else last.attempt + 1
         search.last = AskEntity(
             search.name.type,
             search.name.key,
@@ -211,7 +213,7 @@ class Router:
             search.data,
             token,
             number,
-            left_s,
+            remaining_s,
             search.id,
             search.digest,
             search.job,
@@ -220,8 +222,8 @@ class Router:
         )
         return search.last
 
-    def _mark(self, timeout_s: float | None) -> bytes:
-        """Return the key of a row that expires when a caller has given up."""
+    def _new_token(self, timeout_s: float | None) -> bytes:
+        """Return the key of a row that expires after the caller's timeout."""
         seconds = _NO_TIMEOUT_MARK_S if timeout_s is None else timeout_s + _MARK_S
         expires = keys.time(self.connection.in_seconds(seconds))
         return entity_layouts.MARKS + expires + keys.number(self.connection.new_row_version())
@@ -259,7 +261,8 @@ class Router:
         else:
             chosen = owner or self._choose(search, hosts.ranked(name, head.version), snapshot.now)
             if chosen is None and self.host is not None and _asking_entity() is not None:
-                chosen = hosts.by_engine.get(self.host.id)  # it drains, and no other host is left
+                # This entity host drains, and no other one is left.
+                chosen = hosts.by_engine.get(self.host.id)
             reply = MOVED if chosen is None else await self._call(search, chosen, Activate(*name))
             if chosen is None or reply.status != "ok":
                 return reply
@@ -271,7 +274,7 @@ class Router:
         return route
 
     def _check_hosts(self, search: _Search, hosts: Hosts, head: EntityHead, now: float) -> None:
-        """Raise the error for an entity that no host can take."""
+        """Raise the error for an entity that no entity host can take."""
         of_type = hosts.of_type(head.type)
         alive = [host for host in of_type if host.until > now]
         able = [host for host in of_type if host.versions[head.type] >= head.version]
@@ -293,7 +296,7 @@ class Router:
         raise error
 
     def _choose(self, search: _Search, ranked: list[HostInfo], now: float) -> HostInfo | None:
-        """Return the preferred host among those that seem alive and reachable."""
+        """Return the preferred entity host among those that seem alive and reachable."""
 
         def is_doubtful(host: HostInfo) -> bool:
             is_unreachable = host.address is None or host.engine in search.unreachable
@@ -307,12 +310,12 @@ class Router:
         return self.host is not None and host.engine == self.host.id
 
     async def _call(self, search: _Search, host: HostInfo, request: Activate | AskEntity) -> Reply:
-        """Send a request to a host. The response is "moved" if the host is gone or unreachable."""
+        """Send a request to an entity host. The reply is "moved" if that is gone or unreachable."""
         if self.host is not None and self._is_local(host):
             return await self.host.take(request, is_for_turn=_asking_entity() is not None)
         reason = "its owner has no `bind`: give that engine system=ActorSystem(bind=...)"
         if host.address is not None:
-            call = _response(self._system().ref(host.address), request)
+            call = _ask_host(self._system().ref(host.address), request)
             response = await self._remote_calls.response(host.engine, call)
             if isinstance(response, Reply):
                 return response
@@ -321,10 +324,10 @@ class Router:
         return MOVED
 
     async def _note_unreachable(self, search: _Search, engine: str, reason: str) -> None:
-        """Raise `NodeUnreachable` if a host has renewed its lease since it was found unreachable.
-        Otherwise it may be dead, and its entities will move.
+        """Raise `NodeUnreachable` if an entity host has renewed its lease since it was found
+        unreachable. Otherwise it may be dead, and its entities will move.
         """
-        search.doing = f"its host is unreachable: {reason}"
+        search.doing = f"its entity host is unreachable: {reason}"
         (row,) = await self.connection.get([keys.lease(engine)])
         if row is None:
             return
@@ -376,7 +379,7 @@ class Router:
                 if key is not None:
                     expires_at = connection.in_seconds(self._engine._retention_s)
                     rows.append(entity_layouts.id_rows(key, used, expires_at)[1])
-                guard = key or self._mark(3600.0)
+                guard = key or self._new_token(3600.0)
                 is_stored = await connection.write(
                     Write(guard, ABSENT, row_version, used.packed(), rows)
                 )
@@ -396,17 +399,17 @@ class Router:
             )
             last = keys.under(prefix, 1)._replace(reverse=True)
             async with self.connection.time_limit():
-                rows, ends = (await self.connection.read([page, last])).rows
+                rows, last_rows = (await self.connection.read([page, last])).rows
             if not rows:
                 return
-            newest = newest or int.from_bytes(ends[0].key[len(prefix) :])
+            newest = newest or int.from_bytes(last_rows[0].key[len(prefix) :])
             for row in rows:
                 after = int.from_bytes(row.key[len(prefix) :])
                 if after <= newest:
                     yield after, load_with_refs(row.value, self._engine)
 
 
-async def _response(host: ActorRef[Any], request: Activate | AskEntity) -> Reply | NodeUnreachable:
+async def _ask_host(host: ActorRef[Any], request: Activate | AskEntity) -> Reply | NodeUnreachable:
     try:
         return await host.ask(sendable(request), float("inf"))
     except NodeUnreachable as error:
@@ -436,7 +439,7 @@ def client_system() -> ActorSystem:
 
 
 async def _keep_running(system: ActorSystem) -> None:
-    """Shut a system down when the task is cancelled, as it is when its event loop ends."""
+    """Shut a system down when the task is cancelled, as it is when its event loop stops."""
     async with system:
         await asyncio.get_running_loop().create_future()
 

@@ -17,7 +17,7 @@ _used: ContextVar[tuple[RecentSends, ...]] = ContextVar("holon_entity_sends", de
 
 
 class RecentSends:
-    """Only an ask that follows a send has to look at the inbox, which costs a read."""
+    """Only an ask that follows a send has to check the inbox, which costs a read."""
 
     def __init__(self) -> None:
         # The number of the last send, or None once an ask has followed it.
@@ -41,7 +41,7 @@ class RecentSends:
         self._last[name] = mark
 
     def mark(self, name: Name) -> int | None:
-        """Return None if an ask need not look at the inbox, and else a mark for `handled`."""
+        """Return None if an ask need not check the inbox, and else a mark for `handled`."""
         return self._last.get(name, self._forgotten)
 
     def by_others(self, name: Name) -> bool:

@@ -1,7 +1,7 @@
 """Converts the state of an entity to bytes and back, through changes of its class.
 
 A stored state is a row (see `layouts.pack`) with three items for each field: its name, a checksum
-of its type hint, and its value. A number, a text, a bool and None stand for themselves, and any
+of its type hint, and its value. A number, a string, a bool and None stand for themselves, and any
 other value is the bytes of `values.dump`. The name of the state's class is not stored.
 
 A field is validated only if its hint has changed, or after an upgrade, so the code that wrote a
@@ -223,7 +223,7 @@ class EntityType:
         if lost is not None:
             raise StateUnreadable(*entity, name + lost, "this code does not know the stored field")
         if (alike := _guessed_classes(self._hints[name], found, stored)) is not None:
-            reason = failure or "a stored class does not fit the type hint"
+            reason = failure or "a stored class is not valid for the type hint"
             raise StateUnreadable(*entity, name, f"{alike} have the same fields, and {reason}")
         if failure is not None and not is_upgraded:
             # The number of a removed member of an enum may be that of another one now.
@@ -268,9 +268,8 @@ def _plain(value: Any) -> Any:
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:
     """Return True if objects have become dicts, as they do where a hint is `Any`."""
-    return values.classes_defined(values.dump(value, any_class=True)) < values.classes_defined(
-        stored
-    )
+    data = values.dump(value, any_class=True)
+    return values.classes_defined(data) < values.classes_defined(stored)
 
 
 def _with_dict_classes(found: Any, stored: Any) -> Any:
@@ -352,7 +351,9 @@ def _checksum(hint: Any) -> int:
 
 
 def _text_of(hint: Any) -> str:
-    """Return a hint as a text that depends neither on its spelling nor on the version of Python."""
+    """Return a hint as a string that depends neither on its spelling nor on the version of
+    Python.
+    """
     origin = get_origin(hint)
     if origin is None:
         return hint.__name__ if isinstance(hint, type) else _INCIDENTAL.sub("", repr(hint))

@@ -113,7 +113,7 @@ class Turns:
         try:
             async with limit:
                 await self._hook(instance, "stopped", {})
-        except BaseException as error:  # noqa: BLE001  # nobody waits for it
+        except BaseException as error:  # noqa: BLE001  # no caller waits for it
             failure = self._error_of(error, "stopped")
             if limit.expired():
                 _log.warning("%s: stopped() is cancelled after %g s", self._name, _STOPPED_S)

@@ -1,4 +1,4 @@
-"""Ends the waits of asks: at their deadlines, when a host is lost, and in a deadlock."""
+"""Interrupts waiting asks: at their deadlines, when an entity host is lost, and in a deadlock."""
 
 from __future__ import annotations
 
@@ -25,9 +25,8 @@ class Deadlines:
 
     def __init__(self, connection: StoreConnection) -> None:
         self._loop = connection.loop
-        self._context = (
-            connection._context
-        )  # not that of a caller; in a simulation it selects the clock
+        # Not the context of a caller. In a simulation it selects the clock.
+        self._context = connection._context
         self._waiting: dict[asyncio.Future[Reply], float] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
@@ -66,10 +65,10 @@ class Deadlines:
 
 
 class ClosingWaits:
-    """The asks of entities that wait until another entity of their host is passivated."""
+    """The asks of entities that wait until another entity of their entity host is passivated."""
 
     def __init__(self) -> None:
-        # By asking entity: for each of its asks, what ends the wait, and for whom it waits.
+        # By asking entity: for each ask, the future that aborts its wait, and the asked entity.
         self._waits: dict[Name, dict[asyncio.Future[None], Name]] = {}
 
     async def wait(
@@ -114,8 +113,8 @@ class ClosingWaits:
 
 
 class RemoteCalls:
-    """The calls that wait for other hosts. A frozen process keeps its connections, so only the loss
-    of its lease shows that no response will come.
+    """The calls that wait for other entity hosts. A frozen process keeps its connections, so only
+    the loss of its lease shows that no reply will come.
     """
 
     def __init__(self, connection: StoreConnection) -> None:
@@ -124,7 +123,7 @@ class RemoteCalls:
         self._check: asyncio.TimerHandle | asyncio.Task[None] | None = None
 
     async def response(self, engine: str, call: Awaitable[T]) -> T | Reply:
-        """Return the result of a call, or "moved" once its host has no lease."""
+        """Return the result of a call, or "moved" once its entity host has no lease."""
         limit = asyncio.timeout(None)
         try:
             async with limit:
@@ -149,10 +148,9 @@ class RemoteCalls:
         self._check = self._connection.loop.create_task(self._check_leases())
 
     async def _check_leases(self) -> None:
-        earlier = dict(self._calls)  # the host of a later call may be newer than the read
-        (rows,) = (
-            await self._connection.read([keys.under(keys.LEASES)], retry_config_errors=True)
-        ).rows
+        earlier = dict(self._calls)  # the entity host of a later call may be newer than the read
+        snapshot = await self._connection.read([keys.under(keys.LEASES)], retry_config_errors=True)
+        (rows,) = snapshot.rows
         alive = Hosts(Lease.of(row.value) for row in rows).by_engine
         for limit, engine in earlier.items():
             if engine not in alive and limit in self._calls and limit.when() is None:

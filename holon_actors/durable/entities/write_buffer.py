@@ -24,7 +24,7 @@ __all__ = ["WriteBuffer"]
 
 # Between the five attempts of a stored message or a reminder: five minutes in all.
 RETRY_DELAYS_S = (5.0, 25.0, 90.0, 180.0)
-_INLINE_MAX = 1_024  # bytes; a larger state is not read by callers who look for the owner
+_INLINE_MAX = 1_024  # bytes; a larger state is not read by callers who look up the owner
 
 
 class WriteBuffer:
@@ -41,7 +41,7 @@ class WriteBuffer:
     ) -> None:
         self.head = head
         self.name = Name(head.type, head.key)
-        self.row_version = row_version  # of the head row after the last write
+        self.row_version = row_version  # of the entity's row after the last write
         self.reminders = {each.name: each for each in reminders}
         self._times: list[tuple[float, int, Reminder]] = []  # a heap, with outdated entries
         self._time_count = 0
@@ -124,6 +124,10 @@ class WriteBuffer:
         for key, value in rows:
             self.put(key, value)
 
+    def _put_inbox_marker(self) -> None:
+        key = entity_layouts.inbox_markers(self.name.type) + self._unique()
+        self.put(key, pack(self.name.key))
+
     def _unique(self) -> bytes:
         return keys.number(self._new_row_version())
 
@@ -166,10 +170,8 @@ class WriteBuffer:
         self.put(key, None if reminder is None else reminder.packed())
         if self.head.failure is not None and self.head.failure[0] == key:
             self.head.failure = None
-            # The messages that have waited behind it need a signal again.
-            self.put(
-                entity_layouts.inbox_markers(self.name.type) + self._unique(), pack(self.name.key)
-            )
+            # The messages that have waited behind it need an inbox marker again.
+            self._put_inbox_marker()
 
     def consume(self, key: bytes, reminder: Reminder | None, now: float) -> None:
         """Remove a stored message or a reminder, or set a periodic one to its next time."""
@@ -185,10 +187,8 @@ class WriteBuffer:
             self._set_reminder(
                 reminder.name, Reminder(reminder.name, reminder.data, due, reminder.every_s)
             )
-        if had_failed:  # its signals are gone, and later messages may not all be handled now
-            self.put(
-                entity_layouts.inbox_markers(self.name.type) + self._unique(), pack(self.name.key)
-            )
+        if had_failed:  # its inbox markers are gone, and later messages may not all be handled now
+            self._put_inbox_marker()
         if had_failed or reminder is not None:
             self._plan_wake()
 

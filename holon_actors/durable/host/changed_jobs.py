@@ -54,9 +54,9 @@ class ChangedJobs:
 
     def note_mismatch(self, head: Head) -> None:
         """Note that a job does not match the code of this engine."""
-        self._mismatches[self._mark(head)] = self._connection.now()
+        self._mismatches[self._mismatch_key(head)] = self._connection.now()
 
-    def _mark(self, head: Head) -> tuple[object, ...]:
+    def _mismatch_key(self, head: Head) -> tuple[object, ...]:
         return head.nonce, head.steps_done, self._registry.flow_of(head, self._leases.peers)
 
     async def retry(self) -> float | Idle:
@@ -83,16 +83,16 @@ class ChangedJobs:
         if is_complete:
             self._since = now - _LATE_S
             self._mismatches = {
-                mark: at for mark, at in self._mismatches.items() if at > now - 2 * _LATE_S
+                key: at for key, at in self._mismatches.items() if at > now - 2 * _LATE_S
             }
         return Idle(_EVERY_S) if is_complete else _EVERY_S
 
     async def _try(self, job: JobRows) -> bool:
-        """Continue a job if it matches. Returns False if it has to be tried again."""
+        """Continue a job if it matches. Returns False if it has to be retried."""
         head = job.head
         flow = self._registry.flow_of(head, self._leases.peers)
         is_changed = head.pause_reason == "flow-changed"
-        if flow is None or not is_changed or self._mark(head) in self._mismatches:
+        if flow is None or not is_changed or self._mismatch_key(head) in self._mismatches:
             return True
         if not self._capacity.takes_jobs:
             return False

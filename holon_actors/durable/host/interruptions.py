@@ -18,7 +18,7 @@ _EXIT_CODES = (-SIGTERM, -SIGINT)
 
 
 def is_interruption(error: BaseException, *, is_draining: bool) -> bool:
-    """Return whether a signal has interrupted a step. Other processes may end before the engine
+    """Return whether a signal has interrupted a step. Other processes may exit before the engine
     drains. An error that often has another cause counts only afterwards.
     """
     cause = error.__cause__

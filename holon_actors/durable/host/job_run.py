@@ -1,4 +1,4 @@
-"""A job that an engine owns: moves its code on, and decides when it leaves the engine's memory.
+"""A job that an engine owns: advances its code, and decides when to release it.
 
 All decisions are made in `_advance`, which runs after anything has happened and never waits. It
 gives the code one result at a time. What the code then asks for is written together with that
@@ -71,7 +71,7 @@ class JobRun:
         self._program: Program | None = None
         self._is_scheduled = False
         self._is_gone = False
-        # The inbox: the signals that announce new rows, and the read that is in flight.
+        # The inbox: the markers that announce new rows, and the read that is in flight.
         self._markers: dict[bytes, None] = {}
         self._must_read = False
         self._is_unread = False  # it may have rows from before this run
@@ -79,22 +79,22 @@ class JobRun:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due: float | None = None
         self._waiting_since: float | None = None
-        self._is_stopping = False  # steps and children were told to stop
+        self._is_stopping = False  # steps and children were asked to stop
         self._is_released = False  # the engine shuts down, or needs the memory
         # Why the code was closed, and whether the last write has been made.
-        self._end: Pause | Finished | Literal["released"] | None = None
+        self._close_reason: Pause | Finished | Literal["released"] | None = None
         self._is_closed = False
         self._outcome: Outcome | None = None
 
     @property
     def is_closing(self) -> bool:
         """True once the job's code will not run again in this engine."""
-        return self._end is not None or self._is_gone
+        return self._close_reason is not None or self._is_gone
 
     # --- starting ---
 
     async def load(self) -> None:
-        """Commit the claim, read the job's rows, and begin."""
+        """Commit the claim, read the job's rows, and start its code."""
         connection = self._services.connection
         job_id = self.head.id
         is_claimed = self.journal.durable()
@@ -139,7 +139,7 @@ class JobRun:
         self._advance()
 
     def note_inbox_marker(self, key: bytes) -> None:
-        """Note a signal that the job's inbox has a new row. The job deletes it after its read."""
+        """Note a marker that the job's inbox has a new row. The job deletes it after its read."""
         if key not in self._markers and not self.is_closing:
             self._markers[key] = None
             self._must_read = True
@@ -163,27 +163,27 @@ class JobRun:
         self.wake()
 
     def step_finished(self, step: StepRun) -> None:
-        """Take the end of a step's attempt."""
+        """Note that an attempt of a step has finished."""
         self.operations.step_finished(step)
         self.wake()
 
     def pause(self, pause: Pause) -> None:
-        """Pause the job when its steps in flight have ended."""
-        if self._end is None:
-            self._end = pause
+        """Pause the job when its steps in flight have finished."""
+        if self._close_reason is None:
+            self._close_reason = pause
             self.wake()
 
     def release(self) -> None:
-        """Start no further step, and give up the job when those in flight have ended."""
+        """Start no further step, and release the job when those in flight have finished."""
         self._is_released = True
         for step in self.operations.steps.values():
             step.hold_back()
         self.wake()
 
     def release_now(self) -> None:
-        """Give up the job, and stop its steps."""
+        """Release the job, and stop its steps."""
         self.release()
-        self._end = self._end or "released"
+        self._close_reason = self._close_reason or "released"
         for step in self.operations.steps.values():
             step.stop()
         self.operations.stopping.clear()
@@ -238,13 +238,13 @@ class JobRun:
         if self._is_gone or self._is_closed:
             return
         try:
-            if self._end is None and self._program is not None:
+            if self._close_reason is None and self._program is not None:
                 self._run_code(self._program)
-            if self._end is not None:
+            if self._close_reason is not None:
                 self._close()
         except Exception:  # noqa: BLE001  # it must not stop other jobs
-            _log.exception("job %r is given up after an internal error", self.head.id)
-            self.drop()  # its row of ownership has it recovered
+            _log.exception("job %r is dropped after an internal error", self.head.id)
+            self.drop()  # it is recovered through its ownership row
             return
         if not self.new_steps:  # else their starts can share the commit
             self.journal.flush()
@@ -262,11 +262,11 @@ class JobRun:
                 for call in event.calls:
                     operations.accept(call)
             elif event is not None:
-                self._end = self._end or event
+                self._close_reason = self._close_reason or event
             elif not self._make_progress(program):
                 self._wait()
                 return
-            if self._end is not None:
+            if self._close_reason is not None:
                 return
             if is_over():
                 break
@@ -279,7 +279,7 @@ class JobRun:
         for record in program.replay.exempted:
             self.journal.save(record)
         for permit in program.unused:
-            permit.has_ended = True
+            permit.is_finished = True
             permit.free_slot()
             self.permits.pop(permit, None)
         program.withdrawn = []
@@ -307,7 +307,7 @@ class JobRun:
             return True
         if self._is_unread or self._is_released:
             return False
-        return operations.launch() and bool(operations.results or self._end)
+        return operations.launch() and bool(operations.results or self._close_reason)
 
     def _take_next(self, program: Program) -> bool:
         """Act on the earliest thing that the last read has shown."""
@@ -330,7 +330,7 @@ class JobRun:
             program.deliver(call)
 
     def _stop(self, program: Program) -> bool:
-        """Cancel the function, once its steps and children have ended."""
+        """Cancel the function, once its steps and children have finished."""
         operations = self.operations
         waits = self.operations.waits
         if operations.creating:
@@ -376,7 +376,7 @@ class JobRun:
         if (self._is_released and not is_busy and (self._reading is None or not is_waiting)) or (
             is_settled and self._has_waited_enough(due, now)
         ):
-            self._end = "released"
+            self._close_reason = "released"
         else:
             self._set_timer(due)
         is_blocked = bool(operations.steps) and not self.needing_slots and not self.new_steps
@@ -395,7 +395,9 @@ class JobRun:
         return is_long or (is_far and self.operations.waits.has_only_timers)
 
     def _set_timer(self, due: float | None) -> None:
-        """Read the store when a timer is due, so that its clock decides, or end a long wait."""
+        """Read the store when a timer is due, so that its clock decides, or release a job that has
+        waited long.
+        """
         connection = self._services.connection
         if self._waiting_since is not None and (due is None or due > connection.now() + LINGER_S):
             due = -self._waiting_since  # stands for the end of this wait in memory
@@ -442,14 +444,14 @@ class JobRun:
             self.journal.rows.put(key, None)
         self.wake()
 
-    # --- ending ---
+    # --- closing ---
 
     def _close(self) -> None:
-        """Close the code, and make the last write when the steps in flight have ended."""
+        """Close the code, and make the last write when the steps in flight have finished."""
         operations = self.operations
         self.close_code()
         for call, step in operations.steps.items():
-            is_unwanted = isinstance(self._end, Finished) and not call.subject.at_most_once
+            is_unwanted = isinstance(self._close_reason, Finished) and not call.subject.at_most_once
             (step.stop if is_unwanted and step.can_be_cancelled else step.hold_back)()
         self._services.capacity.note_use(self.head, self.needing_slots)
         self._runner.note_waiting(self, is_waiting=False)
@@ -458,7 +460,7 @@ class JobRun:
 
     def close_code(self) -> None:
         """Unwind the job's code."""
-        self._end = self._end or "released"
+        self._close_reason = self._close_reason or "released"
         if self._program is not None:
             self._program.close()
 
@@ -472,21 +474,21 @@ class JobRun:
             return
         self._is_closed = True
         rows = self.journal.rows
-        end = self._end
+        reason = self._close_reason
         now = self._services.connection.now()
         records = self.journal.replay.records.values()
         retention_s = self._services.retention_s
-        if end == "released":
+        if reason == "released":
             self._release_rows(now)
         elif self.head.stopping:
             self._outcome = rows.finish_stopped(records, now, retention_s)
-            self._name_step(end.cause if isinstance(end, Finished) else None)
-            self._services.report.stopped(self.head, end)
-        elif isinstance(end, Finished):
-            self._finish(end, now)
+            self._name_step(reason.cause if isinstance(reason, Finished) else None)
+            self._services.report.stopped(self.head, reason)
+        elif isinstance(reason, Finished):
+            self._finish(reason, now)
         else:
-            assert isinstance(end, Pause)
-            self._pause_rows(end, now)
+            assert isinstance(reason, Pause)
+            self._pause_rows(reason, now)
         self.journal.rows.is_changed = True
 
     def _release_rows(self, now: float) -> None:
@@ -494,31 +496,29 @@ class JobRun:
         waits = self.operations.waits
         is_behind = self._is_unread or self._must_read or self._reading is not None
         has_work = bool(operations.pending or operations.results or waits.needs_read)
-        if (
-            self._services.capacity.is_draining
-        ):  # the next owner learns the flows of such children by a replay
-            has_work |= any(
-                not self._services.leases.peers.has(call.name) for call in waits.children
-            )
+        if self._services.capacity.is_draining:
+            # The next owner learns the flows of unregistered children by a replay.
+            peers = self._services.leases.peers
+            has_work |= any(not peers.has(call.name) for call in waits.children)
         if self.head.status != "waiting" or is_behind or has_work or waits.peek() is not None:
             self.journal.rows.enqueue(now)
         else:
             self.journal.rows.evict(waits.due)
 
-    def _finish(self, end: Finished, now: float) -> None:
+    def _finish(self, finished: Finished, now: float) -> None:
         rows = self.journal.rows
-        error = end.error
+        error = finished.error
         if isinstance(error, asyncio.CancelledError):
             error = ExecutionCancelled(self.head.flow)
         try:
-            data = values.dump(end.result) if error is None else dump_error(error)
+            data = values.dump(finished.result) if error is None else dump_error(error)
         except CodecError as unstorable:
             self._pause_rows(pause_for(unstorable, "its result", None), now)
             return
         rows.cancel_unfinished(self.journal.replay.records.values(), now)
         status: JobStatus = "done" if error is None else "failed"
         self._outcome = rows.finish(status, data, now, self._services.retention_s)
-        self._name_step(end.cause)
+        self._name_step(finished.cause)
         value = ... if self._program is None else self._program.input
         records = self.journal.replay.records.values()
         count_job(self._services.steps.engine, self.head, records, error, now, value)

@@ -36,7 +36,7 @@ __all__ = ["JobRunner"]
 
 T = TypeVar("T")
 
-_WAITING_MAX = 2_000  # jobs in memory; those that have waited longest leave first
+_WAITING_MAX = 2_000  # jobs in memory; those that have waited longest are released first
 _LAST_WRITES_S = 5.0  # for which a shutdown waits for the store
 
 _log = logging.getLogger("holon_actors.durable")
@@ -95,7 +95,7 @@ class JobRunner:
         self._last_write_deadline: float | None = None
         self._make_periodic_tasks()
         registry.on_change = self.leases.renew_soon
-        self.tasks.spawn(self._unwind_at_the_end())
+        self.tasks.spawn(self._unwind_on_loop_stop())
 
     def _make_periodic_tasks(self) -> None:
         connection = self.connection
@@ -129,8 +129,8 @@ class JobRunner:
             PeriodicTask("children", children.check),
         ]
 
-    async def _unwind_at_the_end(self) -> None:
-        """Close the code of all jobs if the event loop ends without a shutdown. The garbage
+    async def _unwind_on_loop_stop(self) -> None:
+        """Close the code of all jobs if the event loop stops without a shutdown. The garbage
         collector would run their `finally` blocks outside of any job, and so call steps directly.
         """
         try:
@@ -140,11 +140,11 @@ class JobRunner:
                 run.close_code()
 
     def poll_soon(self) -> None:
-        """Look for work without waiting for the next poll."""
+        """Poll for work without waiting for the next poll."""
         self._polling.trigger()
 
     def note_waiting(self, run: JobRun, *, is_waiting: bool) -> None:
-        """Note whether a job only waits. If too many do, release the one that has waited longest."""
+        """Note whether a job only waits. If too many do, release the longest waiting one."""
         if not is_waiting:
             self._waiting.pop(run, None)
         elif run not in self._waiting:
@@ -155,7 +155,7 @@ class JobRunner:
                 longest.release()
 
     def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
-        """Free the slot of the calling step during a wait, if the caller is a step of this engine."""
+        """Free the slot of the calling step during a wait, if it is a step of this engine."""
         info = current_step.get()
         if info is not None and (run := self.runs.get(info.job_id)) is not None:
             for call, step in run.operations.steps.items():
@@ -213,7 +213,7 @@ class JobRunner:
             raise
 
     def claim(self, job: JobRows) -> asyncio.Future[bool] | None:
-        """Take a job without an owner, if it is for this engine. The future tells whether the claim
+        """Take a job without an owner, if it is for this engine. The future is True if the claim
         has succeeded.
         """
         flow = self.registry.flow_of(job.head, self.leases.peers)
@@ -250,15 +250,15 @@ class JobRunner:
     # --- shutdown ---
 
     async def drain(self, timeout_s: float | None) -> None:
-        """Start no further step, and release each job when its steps in flight have ended, or after
-        `timeout_s`.
+        """Start no further step, and release each job when its steps in flight have finished, or
+        after `timeout_s`.
         """
         self.capacity.is_draining = True
         for run in tuple(self.runs.values()):
             run.release()
         if not await self._wait_empty(timeout_s):
             if busy := sum(bool(run.operations.steps) for run in self.runs.values()):
-                _log.warning("the drain timeout has ended: steps of %d job(s) are stopped", busy)
+                _log.warning("the drain timeout has expired: steps of %d job(s) are stopped", busy)
             for run in tuple(self.runs.values()):
                 run.release_now()
             await self._wait_empty(self.last_writes_s())

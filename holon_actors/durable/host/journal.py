@@ -20,10 +20,10 @@ RECORDS_MAX = 100_000
 
 class Journal:
     """The changes of one job. It has one write in flight at a time, and the next one has all
-    changes since. After a write that was refused, another engine owns the job and nothing is
+    changes since. After a write that was rejected, another engine owns the job and nothing is
     written.
 
-    `on_write` is called after each write, with whether it has signalled another job.
+    `on_write` is called after each write, with whether it has sent a message to another job.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class Journal:
 
     @property
     def head(self) -> Head:
-        """The job's head, with the changes that are not written yet."""
+        """The job's row, with the changes that are not written yet."""
         return self.rows.head
 
     @property
@@ -82,7 +82,7 @@ class Journal:
         self._notify_waiters()
 
     def close(self) -> None:
-        """Write nothing any more, and let go of `on_write`."""
+        """Write nothing any more, and drop the reference to `on_write`."""
         self._on_write = None
         self.fence()
 
@@ -129,7 +129,7 @@ class Journal:
         return record
 
     def save(self, record: Record) -> None:
-        """Write a record, unless its iteration has ended."""
+        """Write a record, unless its iteration has finished."""
         if record.seq in self.replay.records:
             self.rows.save(record)
 

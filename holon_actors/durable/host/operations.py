@@ -39,7 +39,7 @@ class Operations:
         self.pending: dict[Call, None] = {}  # steps and children that have not been launched
         self.steps: dict[Call, StepRun] = {}
         self.creating: dict[Call, None] = {}  # children whose jobs are being stored
-        # Steps that the code has cancelled. Later ones wait until they have ended, so that a
+        # Steps that the code has cancelled. Later ones wait until they have finished, so that a
         # compensation does not overtake what it undoes.
         self.stopping: dict[Call, None] = {}
         self.results: deque[Call] = deque()  # recorded, and not yet received by the code
@@ -118,7 +118,7 @@ class Operations:
             except CodecError as error:
                 self._run.pause(pause_for(error, f"the value of loop {call.name!r}", call.name))
                 return
-            for each in journal.replay.end_iteration(record):
+            for each in journal.replay.finish_iteration(record):
                 journal.rows.discard(each)
             journal.succeed(record, data)
             record.name = call.name
@@ -141,7 +141,7 @@ class Operations:
             elif record is not None and record.crashes >= POISON_CRASHES:
                 detail = (
                     f"step {call.name!r} was in flight during {record.crashes} crashes: check"
-                    " whether it runs out of memory or ends its process. If it holds the GIL or"
+                    " whether it runs out of memory or exits its process. If it holds the GIL or"
                     ' blocks the event loop for longer than `lease`, give it isolation="process"'
                 )
                 self._run.pause(Pause("poison", call.name, detail, record))
@@ -195,14 +195,14 @@ class Operations:
                 self._journal.cancel(record)
             run.wake()
 
-    # --- ending ---
+    # --- finishing ---
 
     def close(self) -> None:
-        """Let go of the job, which starts nothing any more. Its steps in flight still end."""
+        """Forget the job, which starts nothing more. Its steps in flight still finish."""
         del self._run
 
     def step_finished(self, step: StepRun) -> None:
-        """Take the end of a step's attempt, with or without a result."""
+        """Note that an attempt of a step has finished, with or without a result."""
         call = step.call
         del self.steps[call]
         self.stopping.pop(call, None)
@@ -254,7 +254,7 @@ class Operations:
         return call
 
     def record_stopped_child(self, result: WaitResult) -> None:
-        """Record the outcome of a child that was told to stop. If it was cancelled, it has no
+        """Record the outcome of a child that was asked to stop. If it was cancelled, it has no
         result, so that it runs again after a `resume`.
         """
         call = self.record(result)
@@ -272,7 +272,7 @@ class Operations:
             self.results.append(call)
 
     def _reject_if_invalid(self, call: Call, result: WaitResult) -> bool:
-        """Move an event out of the way if it is not valid for the call. Returns whether."""
+        """Move an event to the invalid ones if it is not valid for the call. Returns True if so."""
         event = result.what
         head = self._run.head
         assert isinstance(event, Event)

@@ -37,12 +37,12 @@ class Report:
                 level = logging.INFO if is_expected else logging.WARNING
                 _log.log(level, "job %r of flow %r has failed: %r", head.id, head.flow, head.error)
 
-    def stopped(self, head: Head, end: object) -> None:
+    def stopped(self, head: Head, reason: object) -> None:
         """Note what went wrong while a job was being cancelled."""
-        if isinstance(end, Pause):
-            _log.warning("job %r ends without running its cleanup: %s", head.id, end.detail)
-        elif isinstance(end, Finished) and isinstance(end.error, Exception):
-            _log.warning("the cleanup of job %r has failed", head.id, exc_info=end.error)
+        if isinstance(reason, Pause):
+            _log.warning("job %r stops without running its cleanup: %s", head.id, reason.detail)
+        elif isinstance(reason, Finished) and isinstance(reason.error, Exception):
+            _log.warning("the cleanup of job %r has failed", head.id, exc_info=reason.error)
 
     def interrupted(self, head: Head, step: Step, error: BaseException) -> None:
         """Note a step that a signal has interrupted."""
@@ -71,6 +71,8 @@ class Report:
         _log.warning("schedule %r skips %d missed time(s): %s", schedule, number, reason)
 
     def invalid_event(self, head: Head, event: Event) -> None:
-        """Note an event that was set aside."""
+        """Note an event that was rejected as invalid."""
         self.invalid_events[head.flow] += 1
-        _log.warning("job %r: event %r is set aside: %r", head.id, event.name, event.error)
+        _log.warning(
+            "job %r: event %r is rejected as invalid: %r", head.id, event.name, event.error
+        )

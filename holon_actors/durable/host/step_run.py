@@ -39,7 +39,7 @@ T = TypeVar("T")
 _CRASHES_TO_ISOLATE = 2
 # Steps that were in flight during several crashes run one at a time, so that the next crash is
 # blamed on one of them only.
-_CRASHED_STEPS = Limit("suspects", 1)
+_CRASHED_STEPS = Limit("crashed steps", 1)
 # By the number of crashes: how long such a step lets those with fewer go first. Its last attempt
 # also waits until the engine has lasted for a while, as the crashes may have another cause.
 _DELAYS_AFTER_CRASHES_S = {3: 0.25, 4: 1.5}
@@ -85,7 +85,7 @@ class RunningJob(Protocol):
 
 
 class StepRun:
-    """Runs the step of a call, and tells its job when it has ended.
+    """Runs the step of a call, and notifies its job when it has finished.
 
     Most steps have no limit of their own and find a free slot. Such a step gets a task only if its
     function waits.
@@ -136,14 +136,14 @@ class StepRun:
         return self._step.flow.is_async and not is_in_thread
 
     def hold_back(self) -> None:
-        """End the step if its function has not been called yet."""
+        """Cancel the step if its function has not been called yet."""
         if self._execution is None and not self._is_interrupted:
             self._is_interrupted = True
             if self._waiting is not None:
                 self._waiting.cancel()
 
     def stop(self) -> None:
-        """Cancel the step, or kill its process. A thread runs on, and keeps its slots."""
+        """Cancel the step, or kill its process. A thread keeps running, and keeps its slots."""
         execution = self._execution
         if execution is None:
             self.hold_back()
@@ -280,7 +280,7 @@ class StepRun:
             release()
 
     def _record_start(self) -> asyncio.Future[bool]:
-        """Record the start. The future tells whether it is durable."""
+        """Record the start. The future is True if it is durable."""
         journal = self._run.journal
         call = self.call
         self._before = None if call.record is None else replace(call.record)
@@ -290,7 +290,7 @@ class StepRun:
         return is_durable
 
     def _submit(self, is_durable: asyncio.Future[bool]) -> Execution[Any]:
-        """Call the step's function, now that the wait for the commit of its start has ended."""
+        """Call the step's function, now that the wait for the commit of its start is over."""
         run = self._run
         step = self._step
         record = self.call.record
@@ -344,10 +344,10 @@ class StepRun:
         """Record an error if it is the outcome of the step. Without one, the step runs again."""
         if isinstance(error, _Interrupted | asyncio.CancelledError):
             return
-        has_ended = self._execution is not None and self._execution.done()
-        if isinstance(error, KeyboardInterrupt) or not (has_ended or isinstance(error, Exception)):
+        is_done = self._execution is not None and self._execution.done()
+        if isinstance(error, KeyboardInterrupt) or not (is_done or isinstance(error, Exception)):
             raise error
-        if has_ended and is_interruption(error, is_draining=self._services.capacity.is_draining):
+        if is_done and is_interruption(error, is_draining=self._services.capacity.is_draining):
             self._note_interruption(error)
         else:
             self._fail(error)

@@ -23,7 +23,7 @@ __all__ = ["ThreadLimit", "takes_long_to_get_gil"]
 
 THREADS_MIN = 6  # that each step may always have
 _SAMPLE_S = 0.02  # in which a thread that waits for the GIL uses some CPU time
-_FORGET_S = 1.0  # without a thread, after which a step begins with few again
+_FORGET_S = 1.0  # without a thread, after which a step starts with few again
 _DOUBTED_SAMPLES = 10  # after one that shows competition, as a sample can miss it
 _WARN_SAMPLES = 20
 
@@ -31,7 +31,7 @@ _log = logging.getLogger("holon_actors.durable")
 
 
 def takes_long_to_get_gil(clock: Callable[[], float]) -> bool:
-    """Return whether another thread keeps the GIL until it has to give it up."""
+    """Return whether another thread keeps the GIL until it has to release it."""
     for _ in range(3):
         started = clock()
         time.sleep(0.001)
@@ -51,7 +51,7 @@ class ThreadStep(Protocol):
 class _Sample(NamedTuple):
     """What the admitted steps have done for a moment, as shares from 0 to 1."""
 
-    started: float  # of the steps: they had begun before, or have ended
+    started: float  # of the steps: they had started before, or have finished
     active: float  # of the steps: they have run, or waited for the GIL
     cpu: float  # of the CPU time of the process
 
@@ -68,9 +68,7 @@ class ThreadLimit:
         self._name = name
         self._limit = THREADS_MIN
         self._admitted: dict[ThreadStep, None] = {}
-        self._waiting: dict[
-            ThreadStep, tuple[int, asyncio.Future[None]]
-        ] = {}  # with their priority
+        self._waiting: dict[ThreadStep, tuple[int, asyncio.Future[None]]] = {}  # with priority
         self._emptied_at = 0.0
         self._is_sampling = False
         self._has_warned = False
@@ -142,7 +140,7 @@ class ThreadLimit:
         started_steps = {
             step for step in steps if step.execution is not None and step.execution.started
         }
-        # Afterwards, so that a thread which has just begun is not taken for one that waits.
+        # Afterwards, so that a thread which has just started is not taken for one that waits.
         before = self._cpu_times()
         process_s = time.process_time()
         await asyncio.sleep(_SAMPLE_S)

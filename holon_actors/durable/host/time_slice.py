@@ -30,16 +30,16 @@ class TimeSlice:
         self._loop = loop
         self._clock = clock
         self._context = context
-        self._ends_at = inf if is_simulated(loop) else None  # there, work takes no time
+        self._deadline = inf if is_simulated(loop) else None  # there, work takes no time
         self._is_scheduled = False
         self._arrivals = count()
         self._waiting: list[tuple[int, asyncio.Future[bool]]] = []
 
     def is_over(self) -> bool:
         """Return whether further work has to `wait`. The first call starts the slice."""
-        if self._ends_at is not None:
-            return self._clock() > self._ends_at
-        self._ends_at = self._clock() + SLICE_S
+        if self._deadline is not None:
+            return self._clock() > self._deadline
+        self._deadline = self._clock() + SLICE_S
         self._renew_soon()
         return False
 
@@ -58,7 +58,7 @@ class TimeSlice:
             self._loop.call_soon(self._renew, context=self._context)
 
     def _renew(self) -> None:
-        self._ends_at = None
+        self._deadline = None
         self._is_scheduled = False
         woken = 0
         while self._waiting and woken < _WOKEN:

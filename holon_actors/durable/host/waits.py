@@ -24,7 +24,7 @@ _OTHER_EVENTS = 256  # in that range, beyond one for each name
 
 
 class WaitResult(NamedTuple):
-    """What a call waits for has happened."""
+    """A timer, an event or the outcome of a child, for the call that waits for it."""
 
     at: float
     call: Call | None  # None if nothing waits for this outcome of a child any more
@@ -66,7 +66,7 @@ class Waits:
             heappush(self._timers, (call.record.due, self._timer_count, call))
 
     def remove(self, call: Call) -> None:
-        """End the wait of a call, if it waits."""
+        """Remove a call, if it waits."""
         if call not in self.calls:
             return
         if (nonce := self.calls.pop(call)) is not None:
@@ -86,7 +86,7 @@ class Waits:
 
     @property
     def has_only_timers(self) -> bool:
-        """True if no message can end a wait."""
+        """True if no message can complete a wait."""
         return not self._by_name and not self._by_nonce
 
     @property

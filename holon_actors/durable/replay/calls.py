@@ -32,7 +32,7 @@ class Permit:
     limit: Limit
     release: Callable[[], None] | None = None  # while it holds a slot
     lock: asyncio.Lock | None = None  # for the steps that share it
-    has_ended: bool = False
+    is_finished: bool = False
 
     def free_slot(self) -> None:
         """Free the slot, if it holds one."""
@@ -77,7 +77,7 @@ class Attempts:
         return known[at]
 
     def start_next(self) -> None:
-        """Begin the next attempt."""
+        """Start the next attempt."""
         self._used.clear()
 
 
@@ -99,7 +99,7 @@ class Place(NamedTuple):
     attempts: Attempts | None = None
     watches: tuple[Watch, ...] = ()
     permits: tuple[Permit, ...] = ()
-    task_sets: tuple[set[object], ...] = ()  # for each loop around it, the tasks begun within
+    task_sets: tuple[set[object], ...] = ()  # for each loop around it, the tasks started in it
 
 
 current_place: ContextVar[Place] = ContextVar("holon_job_place")

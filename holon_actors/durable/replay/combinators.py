@@ -304,8 +304,8 @@ def _iterating(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             state = done, value = done + 1, await run_at(inside, calls[-1], value)
             if tasks:  # a replay needs this iteration to start them again
                 continue
-            end = program.request("loop", name, value=state, has_effects=True, record=record)
-            saved, value = await program.result_of(end)
+            checkpoint = program.request("loop", name, value=state, has_effects=True, record=record)
+            saved, value = await program.result_of(checkpoint)
             for watch in outer.watches:  # a loop may run for years
                 for call in [call for call in watch.calls if _is_discarded(call)]:
                     del watch.calls[call]

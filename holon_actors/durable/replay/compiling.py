@@ -135,7 +135,8 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         inherited = _inherited_by_parts(inner, inherited)
         inner = inner.body.parts[0].flow
     if any(
-        isinstance(body := each.body, FunctionBody) and body.is_generator for each in _ends(inner)
+        isinstance(body := each.body, FunctionBody) and body.is_generator
+        for each in _result_parts(inner)
     ):
         raise ConfigError(
             f"flow {name!r} is a generator, whose items a durable job cannot record: return a list"
@@ -150,11 +151,11 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
     return Step(name, inner, tuple(pacing), isolation, unique, at_most_once and not flow.meta.pure)
 
 
-def _ends(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
+def _result_parts(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
     """Yield a flow, and the parts whose result is its result."""
     yield flow
     if flow.body.outcome is not None and flow.body.parts:
-        yield from _ends(flow.body.parts[flow.body.outcome].flow)
+        yield from _result_parts(flow.body.parts[flow.body.outcome].flow)
 
 
 def _as_child(flow: Flow[Any, Any]) -> AsyncCall:

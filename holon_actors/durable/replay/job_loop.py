@@ -41,14 +41,14 @@ _LIBRARIES = (
     "<frozen",
 )
 _INTERNALS = (dirname(asyncio.__file__), dirname(holon_actors.__file__))  # noqa: PTH120
-_CANCELS_MAX = 3  # for a task that goes on after it was cancelled
+_CANCELS_MAX = 3  # for a task that continues after it was cancelled
 _CALLBACKS_MAX = 100_000  # after each of them
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 class Unwind(BaseException):
-    """Ends the code of a job that does not continue in this process."""
+    """Unwinds the code of a job that does not continue in this process."""
 
 
 class _Task(asyncio.Task[Any]):
@@ -97,7 +97,9 @@ class _Watched(Coroutine[Any, Any, Any]):
 
 
 class JobLoop(asyncio.AbstractEventLoop):
-    """Runs callbacks in order. `rejected` says what the code has waited for that is no step."""
+    """Runs callbacks in order. `rejected` describes what the code has waited for that is no
+    step.
+    """
 
     def __init__(self) -> None:
         self.rejected: str | None = None
@@ -128,7 +130,7 @@ class JobLoop(asyncio.AbstractEventLoop):
             if outer is not None and caller is not None:
                 enter_task(outer, caller)
 
-    def end(self) -> None:
+    def cancel_all(self) -> None:
         """Cancel all tasks and let them unwind."""
         self.is_closing = True
         for _ in range(_CANCELS_MAX):
@@ -141,14 +143,14 @@ class JobLoop(asyncio.AbstractEventLoop):
         self._ready.clear()
 
     def reject(self, what: str, frames: Iterable[tuple[FrameType, int]]) -> NoReturn:
-        """Note that the code waits for `what`, and unwind it. `frames` begin at the outermost."""
+        """Note that the code waits for `what`, and unwind it. `frames` start at the outermost."""
         self.rejected = self.rejected or f"it waits for {what}{_line_of(frames)}"
         raise Unwind
 
     def where_stuck(self) -> str:
         """Describe the wait of a job whose tasks all wait for each other."""
         watched: Any = next(reversed(self._tasks)).get_coro()
-        return f"it waits for something that no step ends{_line_of(_waiting_in(watched.work))}"
+        return f"it waits for something that no step completes{_line_of(_waiting_in(watched.work))}"
 
     # --- what asyncio needs ---
 
@@ -181,7 +183,7 @@ class JobLoop(asyncio.AbstractEventLoop):
     def _task_finished(self, task: Any) -> None:
         self._tasks.pop(task, None)
         with suppress(RuntimeError):
-            task.get_coro().close()  # one that was cancelled before it began
+            task.get_coro().close()  # one that was cancelled before it started
 
     def get_debug(self) -> bool:
         return False

@@ -2,8 +2,8 @@
 
 The code receives one result at a time, and runs until all its tasks wait. Recorded results come in
 their original order, so code that has not changed repeats its calls exactly, and the next record
-has always been requested. If it has not, the code has changed, and `_past_a_change` looks for a
-safe way on.
+has always been requested. If it has not, the code has changed, and `_past_a_change` searches for a
+safe way to continue.
 
 The rule: no new step with side effects starts until the code has requested every record with side
 effects again, except those that are exempt.
@@ -98,7 +98,7 @@ class Replay:
 
     @property
     def has_running_calls(self) -> bool:
-        """True if a call has started, and has not ended."""
+        """True if a call has started, and has not finished."""
         return bool(self._running)
 
     # --- what the code does ---
@@ -113,7 +113,7 @@ class Replay:
         counts[identity] = call.number + 1
 
     def request(self, call: Call) -> None:
-        """Take in a numbered call."""
+        """Register a numbered call."""
         may_match = bool(self._unrequested) and call.record is None
         if may_match and (record := self._numbered(call, call.number)) is not None:
             self._match(call, record)
@@ -134,7 +134,7 @@ class Replay:
         record = self._by_place.get((call.loop, _identity(call), number))
         return record if record is not None and record.seq in self._unrequested else None
 
-    def end(self, call: Call) -> None:
+    def forget(self, call: Call) -> None:
         """Forget a call that has its result, or that the code no longer waits for."""
         for calls in (self._new, self._pure, self._others, self._running, self._running_pure):
             calls.pop(call, None)
@@ -169,7 +169,7 @@ class Replay:
         return self._last
 
     def add(self, record: Record) -> None:
-        """Take in a new record."""
+        """Register a new record."""
         self.records[record.seq] = record
         self._by_loop.setdefault(record.loop, {})[record.seq] = record
 
@@ -178,15 +178,15 @@ class Replay:
         for records in (self.records, self._unrequested, self._by_loop.get(record.loop, {})):
             records.pop(record.seq, None)
 
-    def end_iteration(self, loop: Record) -> list[Record]:
+    def finish_iteration(self, loop: Record) -> list[Record]:
         """Forget the records of a loop's current iteration, and return them."""
         self._counts.pop(loop.seq, None)
-        ended = list(self._by_loop.pop(loop.seq, {}).values())
-        for record in tuple(ended):
+        removed = list(self._by_loop.pop(loop.seq, {}).values())
+        for record in tuple(removed):
             self.remove(record)
             if record.kind == "loop":
-                ended += self.end_iteration(record)
-        return ended
+                removed += self.finish_iteration(record)
+        return removed
 
     # --- decisions ---
 
@@ -210,14 +210,14 @@ class Replay:
                 if not has_moved:
                     return decision
 
-    def decide_end(self) -> Pause | None:
-        """Decide whether the job may end, now that its function has returned or raised."""
+    def decide_finish(self) -> Pause | None:
+        """Decide whether the job may finish, now that its function has returned or raised."""
         self._new.clear()
-        left = [each for each in self._owed.values() if not self._is_passed(each)]
-        if not left or self._is_forced:
+        owed = [each for each in self._owed.values() if not self._is_passed(each)]
+        if not owed or self._is_forced:
             return None
-        detail = f"step {left[0].name!r} has run, but the code now ends without calling it"
-        return Pause("flow-changed", left[0].name, detail)
+        detail = f"step {owed[0].name!r} has run, but the code now finishes without calling it"
+        return Pause("flow-changed", owed[0].name, detail)
 
     def _next_in_order(self) -> Call | Record | None:
         order = self._order
@@ -234,7 +234,7 @@ class Replay:
         return None
 
     def _past_a_change(self) -> tuple[bool, Decision]:
-        """Try the ways on, from the most harmless one. Returns True if `decide` has to go on."""
+        """Try the ways to continue, safest first. Returns True if `decide` has to try again."""
         if self._pure or self._running_pure:
             return False, self._start(self._pure)
         if self._order and self._is_passed(self._order[0]):
@@ -275,10 +275,9 @@ class Replay:
             records = self._with_same_content(call)
             if call.future.done():
                 continue
-            if (
-                record := records.popleft() if records else self._with_other_parts(call)
-            ) is not None:
-                self.end(call)
+            record = records.popleft() if records else self._with_other_parts(call)
+            if record is not None:
+                self.forget(call)
                 self._match(call, record)
 
     def _with_other_parts(self, call: Call) -> Record | None:

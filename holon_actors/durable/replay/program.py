@@ -65,10 +65,10 @@ class Program(Recorder):
     ) -> None:
         self.replay = Replay(records, is_forced=head.is_forced)
         self.withdrawn: list[Call] = []  # the code no longer waits for them
-        self.unused: list[Permit] = []  # of compositions that have ended
+        self.unused: list[Permit] = []  # of compositions that have finished
         self.stop_record: Record | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
-        self._loop = JobLoop()  # type: ignore[abstract]  # it refuses the other methods
+        self._loop = JobLoop()  # type: ignore[abstract]  # it rejects the other methods
         self._pause: Pause | None = None
         self.input: Any = ...  # once it has been read
         self._main = self._loop.create_task(self._run(flow, head, given), context=context.copy())
@@ -95,7 +95,7 @@ class Program(Recorder):
     def advance(
         self, must_yield: Callable[[], bool] = bool
     ) -> Start | Pause | Finished | str | None:
-        """Run the code and replay results. Returns None if only new results can move it on, and
+        """Run the code and replay results. Returns None if only new results can advance it, and
         `BUSY` after many results or once `must_yield` returns True.
         """
         for _ in range(_RESULTS_PER_TURN):
@@ -105,7 +105,7 @@ class Program(Recorder):
             if self._pause is not None:
                 return self._pause
             if self._main.done():
-                return self.replay.decide_end() or self._finished()
+                return self.replay.decide_finish() or self._finished()
             decision = self.replay.decide()
             if isinstance(decision, Call):
                 self.deliver(decision)
@@ -123,7 +123,7 @@ class Program(Recorder):
         """Give a call the result in its record."""
         record = call.record
         assert record is not None
-        self.replay.end(call)
+        self.replay.forget(call)
         data, record.data = record.data, b""
         try:
             if record.status == "failed":
@@ -146,7 +146,7 @@ class Program(Recorder):
         """Unwind the code. Its `finally` blocks start no step."""
         if self._loop.is_closing:
             return
-        self._loop.end()
+        self._loop.cancel_all()
         if self._main.done() and not self._main.cancelled():
             self._main.exception()  # or asyncio would report it
         del self._main  # its context refers to this object
@@ -251,7 +251,7 @@ class Program(Recorder):
         """Stop waiting for a call, unless it has its result."""
         call.future.cancel()
         if call.future.cancelled() and not self._loop.is_closing:
-            self.replay.end(call)
+            self.replay.forget(call)
             self.withdrawn.append(call)
 
     def abort(self, pause: Pause) -> NoReturn:

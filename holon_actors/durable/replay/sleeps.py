@@ -1,4 +1,4 @@
-"""Tells sleeps apart after a change of the code.
+"""Distinguishes sleeps after a change of the code.
 
 Sleeps have no name, and one whose duration has changed keeps its record. So they are matched by
 their order, and their lengths only show whether the code has removed or added one.
@@ -55,7 +55,7 @@ class AddedSleeps:
         self._taken: dict[tuple[int, str], _Taken] = {}
 
     def note(self, call: Call, record: Record | None) -> None:
-        """Take in a call, with the record that it continues."""
+        """Register a call, with the record that it continues."""
         if not self._taken and call.kind != "sleep":
             return
         place = call.loop, call.scope

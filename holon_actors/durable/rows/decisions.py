@@ -1,4 +1,4 @@
-"""Decides what becomes of a job that no engine owns: after a signal, a cancellation or `resume`."""
+"""Decides what becomes of an unowned job after a timer, a message, a cancellation or `resume`."""
 
 from __future__ import annotations
 

@@ -1,16 +1,16 @@
 """The keys and the rows of entities, in format 1. See `keys` and `layouts` for those of jobs.
 
-H TYPE KEY            the head: owner and state. Every turn's write is guarded by it
-S TYPE KEY            a state that is too large to be in its head
+H TYPE KEY            the entity's row: owner and state. It guards every turn's write
+S TYPE KEY            a state that is too large to be in the entity's row
 R TYPE KEY NAME       reminders
 E TYPE KEY NUMBER     the history
 I TYPE KEY TIME ...   the inbox: stored messages
-W TYPE TIME ...       signals: a reminder or a retry is due, or (at time 0) an inbox has a row
+W TYPE TIME ...       timer rows of reminders and retries, and (at time 0) inbox markers
 K TYPE KEY ID         the ids of asks and sends, with their replies
 X TIME ...            when those expire
-A TIME ...            asks and sends without an id, until their caller has given up
+A TIME ...            asks and sends without an id, until their caller has timed out
 J TIME ...            the outbox: jobs that turns have submitted, and that are not created yet
-O ENGINE TYPE KEY     heads that exist only because an engine has activated their entity
+O ENGINE TYPE KEY     rows that exist only because an engine has activated their entity
 D TIME ...            dead letters
 """
 
@@ -42,7 +42,7 @@ class Name(NamedTuple):
 
     @property
     def head(self) -> bytes:
-        """The key of the head row."""
+        """The key of the entity's row."""
         return self.under(HEADS)
 
     @property
@@ -66,7 +66,9 @@ class Name(NamedTuple):
         return self.under(b"I")
 
     def id_key(self, message_id: str) -> bytes:
-        """Return the key of the row that says that a message with this id was applied or stored."""
+        """Return the key of the row that records that a message with this id was applied or
+        stored.
+        """
         return self.under(b"K") + keys.text(message_id)
 
     def __str__(self) -> str:
@@ -74,12 +76,12 @@ class Name(NamedTuple):
 
 
 def timers(entity_type: str) -> bytes:
-    """Return the prefix of the signals of a type. Their value is the key of an entity."""
+    """Return the prefix of the timer rows of a type. Their value is the key of an entity."""
     return b"W" + keys.text(entity_type)
 
 
 def inbox_markers(entity_type: str) -> bytes:
-    """Return the prefix of the signals that say that an inbox has a row."""
+    """Return the prefix of the markers that show that an inbox has a row."""
     return timers(entity_type) + keys.time(0)
 
 
@@ -113,7 +115,7 @@ class EntityHead(Layout):
 
     @property
     def is_empty(self) -> bool:
-        """True if the row says nothing but who owns the entity."""
+        """True if the row holds nothing but the entity's owner."""
         return not (self.version or self.events or self.failure) and self.wake_at is None
 
 

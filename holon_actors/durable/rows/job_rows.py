@@ -1,7 +1,7 @@
 """Turns changes of a job into writes.
 
-The rows by which a job is found (queue, timer, owner, list, expiry) follow from its head. Code
-changes the head, and `JobRows.write` adds the puts and deletes that keep those rows right.
+The rows by which a job is found (queue, timer, owner, list, expiry) follow from its `Head`. Code
+changes that, and `JobRows.write` adds the puts and deletes that keep those rows right.
 """
 
 from __future__ import annotations
@@ -53,13 +53,13 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
 
 
 class JobRows:
-    """A job's head, and the changes that its next write will have."""
+    """A job's row, and the changes that its next write will have."""
 
     def __init__(self, head: Head, row_version: int = ABSENT) -> None:
         self.head = head
-        self.row_version = row_version  # of the head row after the last write
-        self.is_changed = False  # there is something to write, apart from the head
-        self.has_sent_message = False  # the last write has a signal for another job
+        self.row_version = row_version  # of the job's row after the last write
+        self.is_changed = False  # there is something to write, apart from the job's row
+        self.has_sent_message = False  # the last write has a message for another job
         self._prefix = keys.job(head.id)
         self._indexed = {} if row_version == ABSENT else _index_rows(head)
         self._indexed_state = None if row_version == ABSENT else self._state()
@@ -69,7 +69,7 @@ class JobRows:
 
     @classmethod
     def of(cls, row: Row) -> JobRows:
-        """Return the job whose head row this is."""
+        """Return the job that is stored in a row."""
         return cls(Head.of(row.value), row.stamp)
 
     # --- rows ---
@@ -172,7 +172,7 @@ class JobRows:
         self._forget_stop()
 
     def evict(self, wake_at: float | None) -> None:
-        """Leave the waiting job without an owner, until a time or until a message arrives."""
+        """Release the waiting job, until a time or until a message arrives."""
         self.head.status = "waiting"
         self.head.owner = None
         self.head.wake_at = wake_at
@@ -184,7 +184,7 @@ class JobRows:
         self._notify(b"", f"{reason}: {detail}", now)
 
     def finish(self, status: JobStatus, data: bytes, now: float, retention_s: float) -> Outcome:
-        """End the job with a result or, unless it is "done", with an error."""
+        """Finish the job with a result or, unless it is "done", with an error."""
         assert status in FINISHED
         head = self.head
         outcome = Outcome(status != "done", data, now)
@@ -197,7 +197,7 @@ class JobRows:
         return outcome
 
     def finish_stopped(self, records: Iterable[Record], now: float, retention_s: float) -> Outcome:
-        """End a job that was cancelled or has timed out."""
+        """Finish a job that was cancelled or has timed out."""
         head = self.head
         self.cancel_unfinished(records, now)
         if head.stopping == "cancelled":
@@ -207,7 +207,7 @@ class JobRows:
         return self.finish("failed", dump_error(late), now, retention_s)
 
     def cancel_unfinished(self, records: Iterable[Record], now: float) -> None:
-        """Cancel those of these steps, waits and children that have not ended."""
+        """Cancel those of these steps, waits and children that have not finished."""
         for record in records:
             if record.has_result or record.status == "cancelled":
                 continue
@@ -219,7 +219,7 @@ class JobRows:
                 self.cancel_child(record)
 
     def _notify(self, result: bytes, error: str | None, now: float) -> None:
-        """Tell the entity that has asked for it of the job's new status."""
+        """Notify the subscribed entity, if any, of the job's new status."""
         head = self.head
         if head.subscriber is not None:
             update = Stored(result, now, None, [head.id, head.status, error])

@@ -1,9 +1,9 @@
-"""The keys of a store, in format 1. The first byte says what a row is for.
+"""The keys of a store, in format 1. The first byte shows what a row is for.
 
-    j ID h | i | o | r SEQ | v SEQ    a job: head, input, outcome, records, large results
+    j ID h | i | o | r SEQ | v SEQ    a job: its row, input, outcome, records, large results
     m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
-    s TIME ...                        signals: a timer is due, or (at time 0) an inbox has a new row
+    s TIME ...                        timer rows, and (at time 0) markers of new rows in an inbox
     o ENGINE ID                       the jobs that an engine owns
     l STATUS FLOW TIME ID             all jobs, for lists
     p FLOW TIME ID                    the jobs that are paused because their flow has changed
@@ -12,8 +12,8 @@
     g STEP NUMBER                     the slots of `global_concurrency`
     c NAME                            schedules
 
-Capital letters are for entities, see `entity_layouts`. A long text is shortened in a key, so a row
-that refers to a job has the id in its value.
+Capital letters are for entities, see `entity_layouts`. A long string is shortened in a key, so a
+row that refers to a job has the id in its value.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _NUMBER_MAX = 2**63
 
 
 def text(value: str) -> bytes:
-    """Return a text as a part of a key. No part is the beginning of another one."""
+    """Return a string as a part of a key. No part is a prefix of another one."""
     raw = value.encode("utf-8", "surrogatepass")
     if len(raw) >= _TEXT_MAX:
         raw = raw[: _TEXT_MAX - 32] + blake2b(raw, digest_size=16).hexdigest().encode()
@@ -53,18 +53,18 @@ def time(seconds: float) -> bytes:
 
 
 def time_of(part: bytes) -> float:
-    """Return the seconds that `time` has encoded at the beginning of `part`."""
+    """Return the seconds that `time` has encoded at the start of `part`."""
     return int.from_bytes(part[:8], "big") / 1e6
 
 
 def after(prefix: bytes) -> bytes:
-    """Return the first key behind all keys that begin with `prefix`."""
+    """Return the first key behind all keys that start with `prefix`."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,))
 
 
 def under(prefix: bytes, limit: int | None = None) -> Range:
-    """Return the range of the keys that begin with `prefix`."""
+    """Return the range of the keys that start with `prefix`."""
     return Range(prefix, after(prefix), limit)
 
 
@@ -84,7 +84,7 @@ def job(job_id: str) -> bytes:
 
 
 def head(job_id: str) -> bytes:
-    """Return the key of a job's head row."""
+    """Return the key of a job's row."""
     return job(job_id) + b"h"
 
 
@@ -119,12 +119,12 @@ def events(job_id: str, nonce: bytes, name: str | None = None) -> bytes:
 
 
 def event_key(job_id: str, nonce: bytes, name: str, key: str | None) -> bytes:
-    """Return the key of the row that says that an event with this key has been stored."""
+    """Return the key of the row that records that an event with this key has been stored."""
     return inbox(job_id, nonce) + b"k" + text(name) + text(key or "")
 
 
 def invalid_events(job_id: str, nonce: bytes) -> bytes:
-    """Return the prefix of the events that were set aside."""
+    """Return the prefix of the events that were rejected as invalid."""
     return inbox(job_id, nonce) + b"x"
 
 
@@ -171,5 +171,5 @@ def slots(step: str) -> bytes:
 
 
 def with_next_text(key: bytes, prefix: bytes) -> bytes:
-    """Return `prefix` with the text that follows it in `key`."""
+    """Return `prefix` with the string that follows it in `key`."""
     return key[: key.index(b"\x00", len(prefix)) + 1]

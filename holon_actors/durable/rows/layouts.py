@@ -77,7 +77,7 @@ class Head(Layout):
     """
 
     id: str
-    nonce: bytes  # tells the job from others that had its id, or will have it
+    nonce: bytes  # distinguishes the job from others that had its id, or will have it
     flow: str
     version: str | None
     any_version: bool  # it was submitted by name, and has not run yet
@@ -120,7 +120,7 @@ class JobInput(Layout):
 @dataclass(slots=True, eq=False)
 class Record(Layout):
     """A step, a wait or a child of a job. `seq` and `order` are numbers of one sequence, so they
-    tell what had finished before something else started.
+    show what had finished before something else started.
     """
 
     seq: int
@@ -137,7 +137,7 @@ class Record(Layout):
     status: str = "running"  # or "waiting", "interrupted", "cancelled", "done", "failed"
     attempts: int = 0
     crashes: int = 0
-    may_have_run: bool = False  # an attempt has begun, and its outcome is not known
+    may_have_run: bool = False  # an attempt has started, and its outcome is not known
     finished_at: float | None = None
     order: int | None = None  # when the code received the result; None if it has not
     is_inserted: bool = False  # it received the result before some with an earlier `order`
@@ -180,7 +180,7 @@ class Event(Layout):
     name: str
     value: bytes
     sent_at: float
-    error: str = ""  # why it was set aside
+    error: str = ""  # why it was rejected as invalid
 
 
 @dataclass(slots=True)
@@ -203,9 +203,7 @@ class Lease(Layout):
     process: list[Any] | None  # see `claiming.processes`
     flows: list[list[Any]]  # name and version of those that it may run, in order of registration
     labels: list[str]
-    missing_labels: list[
-        list[Any]
-    ]  # the flows that it may not run, each with the labels that it lacks
+    missing_labels: list[list[Any]]  # each flow that it may not run, with the labels that it lacks
     # What other parts announce, by their name: the entities that it hosts, and its schedules.
     capabilities: dict[str, Any] = field(default_factory=dict)
 

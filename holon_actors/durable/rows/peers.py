@@ -42,7 +42,7 @@ class Peers:
         return own.index(known[-1]) if known and known[-1] in own else None
 
     def why_queued(self, head: Head) -> str:
-        """Return why no engine can claim a job, or an empty text."""
+        """Return why no engine can claim a job, or an empty string."""
         if self.has(head.flow):
             return ""
         for lease in self.leases:

@@ -15,9 +15,8 @@ __all__ = [
     "schedule_key",
 ]
 
-SCHEDULING = (
-    "schedules"  # in `Lease.capabilities`: the cron expression, interval and time zone, by name
-)
+# In `Lease.capabilities`: the cron expression, interval and time zone of each schedule, by name.
+SCHEDULING = "schedules"
 
 
 @dataclass(slots=True)

@@ -1,4 +1,4 @@
-"""The times of a schedule. They are whole microseconds since 1970, so that all engines agree."""
+"""The times of a schedule. They are integer microseconds since 1970, so that all engines agree."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class Times:
 
     @property
     def expression(self) -> str:
-        """The cron expression, or a text such as "every 10s"."""
+        """The cron expression, or a string such as "every 10s"."""
         if self.every is None:
             return self.cron or ""
         units = {"d": 86_400 * SECOND, "h": 3_600 * SECOND, "m": 60 * SECOND, "s": SECOND}

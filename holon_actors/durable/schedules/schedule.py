@@ -91,7 +91,7 @@ class Schedule:
 
     @property
     def expression(self) -> str:
-        """The cron expression, or a text such as "every 10s"."""
+        """The cron expression, or a string such as "every 10s"."""
         return self._times.expression
 
     @property

@@ -73,7 +73,9 @@ def _job_at(schedule: Schedule, flow: str, time: int, nonce: bytes) -> NewJob:
 
 
 class Scheduler:
-    """The schedules of one engine. Each has a duty, so that one that fails delays no other."""
+    """The schedules of one engine. Each has a periodic task, so that one that fails delays no
+    other.
+    """
 
     def __init__(
         self,
@@ -105,7 +107,7 @@ class Scheduler:
                 raise result
 
     def job_unloaded(self, head: Head) -> None:
-        """Note a job that has left this engine. The next job of a schedule may wait for it."""
+        """Note a job that this engine has unloaded. The next job of a schedule may wait for it."""
         each = self._by_name.get(head.id.rpartition("@")[0])
         if each is not None and each.is_waiting:
             each.periodic_task.trigger()
@@ -140,7 +142,7 @@ class _Declared:
         self._logged = 0  # the last time that was logged as waiting
 
     async def check(self, *, retry_config_errors: bool, fire: bool = True) -> float | Idle:
-        """Do what is due. Returns the seconds until the next look."""
+        """Do what is due. Returns the seconds until the next check."""
         ranges = [keys.only(schedule_key(self.name)), keys.under(keys.LEASES)]
         snapshot = await self._connection.read(ranges, retry_config_errors=retry_config_errors)
         now = time_of(snapshot.now)
@@ -210,11 +212,9 @@ class _Declared:
         return Idle(POLL_S, math.inf if following is None else (following - now) / SECOND)
 
     async def _is_unfinished(self, job_id: str | None) -> bool:
-        (row,) = (
-            await self._connection.get([keys.head(job_id)], retry_config_errors=True)
-            if job_id
-            else [None]
-        )
+        if not job_id:
+            return False
+        (row,) = await self._connection.get([keys.head(job_id)], retry_config_errors=True)
         return row is not None and Head.of(row.value).status not in (*FINISHED, "paused")
 
     async def _write(self, row: ScheduleRow, expected: int, planned: Plan) -> bool:
@@ -237,7 +237,7 @@ class _Declared:
     async def _job_rows(
         self, times: Sequence[int], row_version: int
     ) -> tuple[list[tuple[bytes, bytes]], tuple[int, ...]]:
-        """Return the rows of the jobs for the first times, and those times. A job that somebody has
+        """Return the rows of the jobs for the first times, and those times. A job that a client has
         submitted under the id of a time stays as it is.
         """
         connection = self._connection
@@ -249,7 +249,7 @@ class _Declared:
             if size > _BATCH_BYTES:
                 return puts, tuple(times[:at])
             if taken[at] is None:
-                # Without the trace of whatever has woken this duty.
+                # Without the trace of whatever has woken this periodic task.
                 job = self._context.copy().run(
                     _job_at, self._schedule, self._flow, time, connection.rng.randbytes(16)
                 )
