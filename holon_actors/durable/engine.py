@@ -222,22 +222,7 @@ class DurableEngine(JobClient):
         )
         if self._jobs.connection.had_outage:  # so the other engines have missed renewals too
             runner.leases.note_outage()
-        scheduler = Scheduler(
-            self._schedules,
-            connection=jobs.connection,
-            context=context,
-            leases=runner.leases,
-            capacity=runner.capacity,
-            report=runner.report,
-            on_created=runner.poll_soon,
-        )
-        runner.periodic_tasks += scheduler.periodic_tasks
-
-        def on_unloaded(head: Head, outcome: Outcome | None) -> None:
-            jobs.outcomes.notify(head, outcome)
-            scheduler.job_unloaded(head)
-
-        runner.on_unloaded = on_unloaded
+        scheduler = self._make_scheduler(runner, jobs)
         metrics = EngineMetrics(runner, jobs, self._entities)
         self.system.add_metrics(metrics.read)
         self._parts.callback(self.system.remove_metrics, metrics.read)
@@ -262,6 +247,26 @@ class DurableEngine(JobClient):
             name="durable" if system is None else None,
         )
         self._parts.callback(self._supervisor.kill)
+
+    def _make_scheduler(self, runner: JobRunner, jobs: JobStore) -> Scheduler:
+        """Return the scheduler. It and waiting callers are notified of each job's last write."""
+        scheduler = Scheduler(
+            self._schedules,
+            connection=jobs.connection,
+            context=runner.context,
+            leases=runner.leases,
+            capacity=runner.capacity,
+            report=runner.report,
+            on_created=runner.poll_soon,
+        )
+        runner.periodic_tasks += scheduler.periodic_tasks
+
+        def on_unloaded(head: Head, outcome: Outcome | None) -> None:
+            jobs.outcomes.notify(head, outcome)
+            scheduler.job_unloaded(head)
+
+        runner.on_unloaded = on_unloaded
+        return scheduler
 
     async def _find_steps(self, engine: Engine) -> None:
         registry = self._registry

@@ -189,6 +189,8 @@ def _entry(name: str, value: Any) -> Iterator[str]:
         yield _markdown(value.meta.description or "")
     else:
         shown = _annotation(str(value))
+        if isinstance(value, frozenset):  # its order differs between processes
+            shown = f"frozenset({sorted(value)})"
         text = f"{name}: {type(value).__name__}" if " at 0x" in shown else f"{name} = {shown}"
         yield _code(_wrapped(text, "    "))
 

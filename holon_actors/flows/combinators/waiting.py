@@ -221,7 +221,7 @@ def wait_for_event(name: str, type: Any = Any, timeout: Duration | None = None) 
 
     Args:
         name: the name that `DurableEngine.send_event` is given.
-        type: the type of the value. An event that is not valid for it is set aside.
+        type: the type of the value. An event that is not valid for it is rejected.
         timeout: how long to wait: seconds, a string such as "7d" or a `timedelta`. None for no
             limit.
 
