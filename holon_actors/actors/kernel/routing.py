@@ -5,8 +5,15 @@ to actors.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import fields, is_dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from enum import Enum
+from fractions import Fraction
 from hashlib import blake2b
+from pathlib import PurePath
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
 from holon_actors.errors import ConfigError
@@ -91,8 +98,8 @@ class HashRing:
     """A consistent hash ring, with many points for each name. If a name is added or removed, only
     its own share of the keys moves.
 
-    Keys are hashed by their `repr`, never by Python's `hash`, so that all processes agree. 160
-    points for each name keep the largest share within about 10% of the mean.
+    Equal keys have the same owner, see `_key_text`. 160 points
+    for each name keep the largest share within about 10% of the mean.
     """
 
     POINTS = 160
@@ -108,8 +115,59 @@ class HashRing:
 
     def index_of(self, key: Any) -> int:
         """Return the index of the name that owns `key`."""
-        where = bisect_right(self._points, _point(repr(key)))
+        where = bisect_right(self._points, _point(_key_text(key)))
         return self._owners[where % len(self._owners)]
+
+
+def _key_text(key: Any) -> str:
+    """Return a string that is the same for equal keys. For the usual types it is also the same in
+    every process, which `hash` is not. Raises TypeError for a key that has no such string.
+    """
+    if isinstance(key, str):
+        return str.__repr__(key)
+    if type(key) is int:
+        return repr(key)
+    if isinstance(key, int | float | Decimal | Fraction):
+        return _number_text(key)
+    if isinstance(key, tuple | list):
+        return f"({', '.join(map(_key_text, key))})"
+    if isinstance(key, AbstractSet | Mapping):
+        members = key.items() if isinstance(key, Mapping) else key
+        return f"{{{', '.join(sorted(map(_key_text, members)))}}}"
+    if isinstance(key, bytes | bytearray):
+        return repr(bytes(key))
+    if isinstance(key, datetime) and key.utcoffset() is not None:
+        return repr(key.astimezone(UTC))
+    return _object_text(key)
+
+
+def _number_text(number: float | Decimal | Fraction) -> str:
+    try:
+        return str(Fraction(number))
+    except (ValueError, OverflowError):  # NaN or infinite
+        return repr(float(number))
+
+
+def _object_text(key: Any) -> str:
+    cls: Any = type(key)
+    if isinstance(key, date | PurePath | Enum) or cls.__eq__ is object.__eq__:
+        return repr(key)
+    if is_dataclass(key) and not _has_own_equality(cls):
+        compared = [getattr(key, each.name) for each in fields(key) if each.compare]
+        return f"{cls.__name__}{_key_text(compared)}"
+    if cls.__hash__ is not None:
+        return str(hash(key))
+    if hasattr(cls, "model_fields"):
+        return f"{cls.__name__}{_key_text(vars(key))}"
+    if cls.__repr__ is not object.__repr__:
+        return repr(key)
+    raise TypeError(f"a key of type {cls.__name__} needs a __hash__ that agrees with its __eq__")
+
+
+def _has_own_equality(cls: type) -> bool:
+    """Return whether the `__eq__` of a dataclass is written in its source file."""
+    code = getattr(cls.__eq__, "__code__", None)
+    return code is None or not code.co_filename.startswith("<string")
 
 
 def _point(text: str) -> int:
