@@ -60,6 +60,7 @@ from holon_actors.actors.kernel.events import (
 from holon_actors.actors.kernel.groups import GroupJoined, GroupLeft, Groups
 from holon_actors.actors.kernel.mailbox import Bounded, Mailbox, Priority, Unbounded
 from holon_actors.actors.kernel.message import Request, message, register_message
+from holon_actors.actors.kernel.pools import PoolRef
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.signals import (
@@ -148,6 +149,7 @@ __all__ = [
     "OneForOne",
     "Peer",
     "PipeFailed",
+    "PoolRef",
     "Priority",
     "ProcessDied",
     "ProcessStartError",

@@ -62,13 +62,17 @@ class ActorStopped(ActorError, RuntimeError):
 
     `address` is the actor's address. `reason` is how it terminated: "stopped", "failed", "killed"
     or "shutdown". If it has failed, for example at its start, `__cause__` is its last error.
+
+    With the reason "restarted", only the instance that owed the reply has stopped. The reference
+    stays valid, and the message may have had effects.
     """
 
     def __init__(
         self, address: object, reason: str = "stopped", error: BaseException | None = None
     ) -> None:
         why = "" if error is None else f": {_short_text(error)}"
-        super().__init__(f"{address} has terminated ({reason}){why}")
+        what = "has restarted" if reason == "restarted" else f"has terminated ({reason})"
+        super().__init__(f"{address} {what}{why}")
         self.address = address
         self.reason = reason
         if error is not None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from holon_actors.actors._platform import Platform, RealPlatform, platform_of
 from holon_actors.actors._shutdown import ShutdownReport, begin_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
-from holon_actors.actors.kernel import _lifecycle, _spawn
+from holon_actors.actors.kernel import _spawn, _steps
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._current_system import enter_system, leave_system
@@ -29,7 +29,7 @@ from holon_actors.actors.kernel.address import Address, check_name
 from holon_actors.actors.kernel.events import Events
 from holon_actors.actors.kernel.groups import Groups
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
-from holon_actors.actors.kernel.pools import spawn_pool
+from holon_actors.actors.kernel.pools import PoolRef, spawn_pool
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.routing import Routing
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics, take_snapshot
@@ -175,16 +175,17 @@ class ActorSystem(SystemBase):
         dispatcher: str = "loop",
         supervision: Strategy | None = None,
         **kwargs: Any,
-    ) -> ActorRef[Any]:
+    ) -> PoolRef[Any]:
         """Spawn `size` actors of one class behind one reference.
 
         `routing` chooses the worker for a message. "consistent-hash" needs `key(message)`.
         "broadcast" sends to all workers, and an ask returns the list of their replies.
-        `supervision` applies to the workers. Raises the errors of `spawn`.
+        `supervision` applies to the workers. The pool terminates with its last worker. Raises the
+        errors of `spawn`.
         """
         self._bind()
 
-        def make() -> ActorRef[Any]:
+        def make() -> PoolRef[Any]:
             return spawn_pool(
                 self,
                 self._user,
@@ -201,6 +202,16 @@ class ActorSystem(SystemBase):
             )
 
         return self._from_loop(make)
+
+    def _resize_pool(self, pool: PoolRef[Any], size: int) -> None:
+        """For an actor in a process, which must not block until the workers have stopped."""
+        pool.resize(size)
+
+    def _pool_size(self, pool: PoolRef[Any]) -> int:
+        return pool.size
+
+    def _pool_removal(self, pool: Any) -> Any:
+        return pool._removal()
 
     def ref(self, address: Address | str) -> ActorRef[Any]:
         """Return the reference for an address, also on another node. Without such an actor, tells
@@ -359,7 +370,7 @@ class ActorSystem(SystemBase):
 
     def _root(self, name: str) -> Cell:
         root = Cell(self, None, name, _Guardian, (), None, Unbounded(), self._policy)
-        _lifecycle.build(root)
+        _steps.build(root)
         return root
 
     def _spawn_own(self, cls: type[Actor], *args: Any, name: str, **kwargs: Any) -> ActorRef[Any]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._observed import use_tracer
@@ -45,8 +46,8 @@ def trace_actors(system: ActorSystem, tracer: Tracer) -> None:
     """Trace the messages of all user actors with `tracer`, including actors spawned later."""
     # A variable that is set is found several times as fast as one that is not.
     current_trace.set(current_trace.get())
-    system._context.run(current_trace.set, None)  # else all turns would belong to this trace
-    system._context.run(current_tracer.set, tracer)
+    _set_everywhere(system, current_trace, None)  # else all turns would belong to this trace
+    _set_everywhere(system, current_tracer, tracer)
     system._tracer = tracer
     use_tracer(system._dispatcher, tracer)
     system._instruments = (*system._instruments, _attach)
@@ -59,13 +60,21 @@ def untrace_actors(system: ActorSystem) -> None:
     """Undo `trace_actors`."""
     system._tracer = None
     use_tracer(system._dispatcher, None)
-    system._context.run(current_tracer.set, None)
+    _set_everywhere(system, current_tracer, None)
     _switch_links(system)
     system._instruments = tuple(each for each in system._instruments if each is not _attach)
     for cell in _cells(system):
         plain = _PLAIN.get(type(cell))
         if plain is not None:
             cell.__class__ = plain
+
+
+def _set_everywhere(system: ActorSystem, variable: ContextVar[Any], value: object) -> None:
+    """Set a variable for all actors, those that exist and later ones."""
+    system._context.run(variable.set, value)
+    for cell in _cells(system):
+        if cell._context is not None:
+            cell._next_context().run(variable.set, value)
 
 
 def _switch_links(system: ActorSystem) -> None:

@@ -15,7 +15,7 @@ from holon_actors.blocking.debugger import Debugger
 from holon_actors.blocking.durable import DurableEngine, DurableJob
 from holon_actors.blocking.engine import Engine, Execution
 from holon_actors.blocking.entity_ref import EntityRef
-from holon_actors.blocking.ref import ActorRef
+from holon_actors.blocking.ref import ActorRef, PoolRef
 from holon_actors.blocking.router import Router
 from holon_actors.blocking.system import ActorSystem, Cluster, Events
 
@@ -33,5 +33,6 @@ __all__ = [
     "Events",
     "Execution",
     "Job",
+    "PoolRef",
     "Router",
 ]

@@ -10,7 +10,7 @@ from holon_actors.actors import ActorStopped, Address, Request
 from holon_actors.actors.kernel.watchers import reason_after_shutdown
 from holon_actors.blocking._loop import Loop
 
-__all__ = ["ActorRef"]
+__all__ = ["ActorRef", "PoolRef"]
 
 M = TypeVar("M")
 R = TypeVar("R")
@@ -110,3 +110,25 @@ class ActorRef(Generic[M]):
 
     def __repr__(self) -> str:
         return f"<blocking {self.ref!r}>"
+
+
+class PoolRef(ActorRef[M]):
+    """The reference of a pool. See `holon_actors.PoolRef`."""
+
+    __slots__ = ()
+    ref: actors.PoolRef[Any]
+
+    @property
+    def size(self) -> int:
+        """The number of workers, without those that have stopped or are being removed."""
+        return self.ref.size
+
+    def resize(self, size: int) -> None:
+        """Add or remove workers, and wait until the removed ones have handled their messages. See
+        `holon_actors.PoolRef.resize`.
+        """
+
+        async def resize() -> None:
+            await self.ref.resize(size)
+
+        self._loop.run(resize())

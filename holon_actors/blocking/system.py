@@ -17,7 +17,7 @@ from holon_actors.actors import (
     SystemStatistics,
 )
 from holon_actors.blocking._loop import EndedByBlock, Loop
-from holon_actors.blocking.ref import ActorRef
+from holon_actors.blocking.ref import ActorRef, PoolRef
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.peer import Peer
@@ -90,9 +90,9 @@ class ActorSystem(EndedByBlock):
         )
         return ActorRef(self._loop, ref)
 
-    def spawn_pool(self, cls: type[Actor], *args: Any, **options: Any) -> ActorRef[Any]:
+    def spawn_pool(self, cls: type[Actor], *args: Any, **options: Any) -> PoolRef[Any]:
         """Start several actors behind one reference. See `holon_actors.ActorSystem.spawn_pool`."""
-        return ActorRef(self._loop, self._system.spawn_pool(cls, *args, **options))
+        return PoolRef(self._loop, self._system.spawn_pool(cls, *args, **options))
 
     def spawn_remote(
         self, endpoint: str, cls: type[Actor], *args: Any, **options: Any

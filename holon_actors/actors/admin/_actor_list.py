@@ -47,7 +47,7 @@ def walk(root: Cell, levels: int | None = None) -> Iterator[Cell]:
         cell, level = pending.pop()
         yield cell
         if cell._children and (levels is None or level < levels):
-            below = tuple(cell._children.values())
+            below = cell._ordered_children()
             pending.extend((child, level + 1) for child in reversed(below))
 
 

@@ -18,7 +18,16 @@ from typing import Any
 
 from holon_actors.actors.admin import _tracing
 from holon_actors.actors.admin.messages import NamedStack, Stack, StackFrame
-from holon_actors.actors.kernel import _cell, _dispatcher, _handling, _lifecycle, _tasks, _threads
+from holon_actors.actors.kernel import (
+    _cell,
+    _dispatcher,
+    _handling,
+    _lifecycle,
+    _running,
+    _steps,
+    _tasks,
+    _threads,
+)
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._gate import BUSY
@@ -42,7 +51,17 @@ _CODE_MAX = 200
 # The kernel's files. The stack of a handler begins with frames from them, which are left out.
 _MACHINERY = frozenset(
     str(Path(module.__file__ or ""))
-    for module in (_cell, _dispatcher, _handling, _lifecycle, _tasks, _threads, _tracing)
+    for module in (
+        _cell,
+        _dispatcher,
+        _handling,
+        _lifecycle,
+        _running,
+        _steps,
+        _tasks,
+        _threads,
+        _tracing,
+    )
 )
 
 # The functions in these files that call user code.

@@ -26,18 +26,21 @@ from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._backpressure import admit_senders, wait_for_room
 from holon_actors.actors.kernel._cell_base import CellBase
 from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
-from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, SIGNALS
+from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
 from holon_actors.actors.kernel._handling import conclude, failed
 from holon_actors.actors.kernel._inspect import doing, note_backlog, watch_depth
-from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel._ordering import note_request
+from holon_actors.actors.kernel._running import is_of_holon
+from holon_actors.actors.kernel._state import ENDED, State
 from holon_actors.actors.kernel._termination import reject_late
 from holon_actors.actors.kernel._thread_asks import AskFuture, limit_ask, post_ask, wait_for_answer
 from holon_actors.actors.kernel.construction import release_loop
-from holon_actors.actors.kernel.envelopes import Envelope
-from holon_actors.actors.kernel.mailbox import QueueBase, put_marker
+from holon_actors.actors.kernel.envelopes import Envelope, OwnSource
+from holon_actors.actors.kernel.mailbox import QueueBase, put_marker, put_own
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
+from holon_actors.actors.kernel.supervision import FailureDecision
 
 __all__ = ["Cell"]
 
@@ -85,10 +88,8 @@ class Cell(CellBase):
             if sender is self:
                 self._check_deadlock(message)
             return await asyncio.wrap_future(self.ask_future(message, timeout, sender=sender))
-        if self._state is State.STOPPED:
-            raise self._ended_error()
-        if self._gate & BUSY and self._awaits_itself(sender):
-            raise AskDeadlock(self.address, type(message).__name__)
+        if self._gate:
+            self._check_ask(message, sender)
         answer: asyncio.Future[Any] = asyncio.Future(loop=loop)
         envelope = (message, sender, answer)
         dispatcher = self._dispatcher
@@ -100,14 +101,29 @@ class Cell(CellBase):
         else:
             self._post(envelope)
         limit = system.ask_timeout if timeout is None else timeout
-        if limit == math.inf:
-            return await answer
-        bucket = system._asks.bucket(limit)
-        bucket.add(answer, self, message)
+        bucket = None
+        if limit != math.inf:
+            bucket = system._asks.bucket(limit)
+            bucket.add(answer, self, message)
+        asker = dispatcher.current
+        if asker is not None:
+            asker._awaited = self
         try:
             return await answer
         finally:
-            bucket.discard(answer)
+            if asker is not None:
+                asker._awaited = None
+            if bucket is not None:
+                bucket.discard(answer)
+
+    def _check_ask(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        """Raise the error of an ask that could never get its reply."""
+        if self._state in ENDED:
+            raise self._ended_error()
+        if self._gate & BUSY and self._awaits_itself(sender):
+            raise AskDeadlock(self.address, type(message).__name__)
+        if self._gate & WAITING:
+            note_request(self, sender)
 
     def ask_future(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
@@ -125,6 +141,8 @@ class Cell(CellBase):
     ) -> Any:
         if sender is self:
             self._check_deadlock(message)
+        if self._gate & WAITING:
+            note_request(self, sender)
         limit = self.system.ask_timeout if timeout is None else timeout
         if not limit > 0:  # the event loop lets an idle actor answer all the same
             return super()._ask_blocking(message, timeout, sender)
@@ -140,7 +158,7 @@ class Cell(CellBase):
             return await self.system._across(self, self.send, message, sender)
         queue = self._queue
         while isinstance(queue, QueueBase) and queue.waits and self.is_alive:
-            await wait_for_room(self)
+            await wait_for_room(self, sender)
             queue = self._queue  # None if the actor has ended
             # Another thread may have taken the room since then, so `append` can still refuse.
             if queue is not None and queue.append(self._envelope(message, sender)) is None:
@@ -189,6 +207,26 @@ class Cell(CellBase):
             reject_late(self, queue)
         else:
             self._schedule()
+
+    def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
+        """Queue the message of a timer or a pipe, also in a full mailbox. It is skipped if the
+        source's previous message is still unread, or if its instance has been replaced.
+        """
+        if source.is_queued or source.generation != self._uncommon().generation:
+            return
+        with self._dispatcher.lock:
+            if self._state is State.STOPPED:
+                return
+            queue = spill(self)
+        source.is_queued = True
+        put_own(queue, (message, self, None, source))
+        self._schedule()
+
+    def _take_own(self, item: Any) -> bool:
+        """Note that an own message has left the mailbox. Returns False if it is outdated."""
+        source: OwnSource = item[3]
+        source.is_queued = False
+        return source.generation == self._uncommon().generation
 
     def _hand(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         """Do what `tell` does, but let an idle actor handle the message now. For callbacks of the
@@ -290,7 +328,7 @@ class Cell(CellBase):
             return
         self._current = envelope
         try:
-            result = self.handler()(envelope[0], envelope[1])
+            result = self._next_context().run(self.handler(), envelope[0], envelope[1])
             if result is not None:
                 conclude(self, envelope, result)
         except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
@@ -386,6 +424,28 @@ class Cell(CellBase):
     def _cancel_task(self) -> None:
         """Cancel the task that the actor is BUSY with."""
         self._task.cancel()
+
+    def _shutdown_of_class(self) -> float | None:
+        """Return the `shutdown` option of the actor's class."""
+        return self._cls._shutdown_s
+
+    def _is_internal(self) -> bool:
+        """Return whether the actor is a part of one of Holon's components."""
+        return is_of_holon(self._cls)
+
+    def _review(self, child: Cell, decision: FailureDecision) -> FailureDecision:
+        """Return what happens to a failed child, given the decision of the strategy."""
+        return decision
+
+    def _keeps_children(self) -> bool:
+        """Return whether the children outlive a restart of this actor."""
+        return False
+
+    def _child_restarted(self, child: Cell) -> None:
+        """Note that a child has a new instance that is ready."""
+
+    def _child_stops(self, child: Cell) -> None:
+        """Note that a child has begun to stop."""
 
     def _release_dispatcher(self) -> None:
         """Release the thread or process of an actor that has ended."""

@@ -7,6 +7,7 @@ actors need are in `_rare`.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import Context
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped
@@ -16,7 +17,7 @@ from holon_actors.actors.kernel._state import ENDED, TRANSITIONS, State
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import ActorEvent, ActorFailed
 from holon_actors.actors.kernel.mailbox import Mailbox, Queue, Unbounded, make_queue
-from holon_actors.actors.kernel.reasons import FAILED, STOPPED
+from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.supervision import Directive, Strategy
 
@@ -37,9 +38,11 @@ class CellBase(ActorRef[Any]):
         "_actor",
         "_args",
         "_attended",
+        "_awaited",
         "_began",
         "_children",
         "_cls",
+        "_context",
         "_current",
         "_dispatcher",
         "_first",
@@ -100,6 +103,10 @@ class CellBase(ActorRef[Any]):
         self._attended = False
         self._replied = False  # the current ask has been answered, or will be later
         self._task: Any = None  # what a BUSY actor is waiting for; has `cancel`
+        self._awaited: Cell | None = (
+            None  # the actor for which its handler waits in `ask` or `send`
+        )
+        self._context: Context | None = None  # of the instance, made when it is first needed
         self._children: dict[str | int, Cell] | None = None
         self._rare: Rare | None = None
         self._reason: str | None = None  # why the actor has ended, or is to end
@@ -155,6 +162,20 @@ class CellBase(ActorRef[Any]):
             return found if found is not None and found.name == name else None
         return found
 
+    def _ordered_children(self) -> tuple[Cell, ...]:
+        """Return the children in start order. For a `Supervisor` that is the order of its list."""
+        children = tuple((self._children or {}).values())
+        if not self._cls._orders_children:
+            return children
+        return tuple(sorted(children, key=lambda child: child._uncommon().position))
+
+    def _is_above(self, ref: ActorRef[Any]) -> bool:
+        """Return whether a reference is that of a descendant."""
+        ancestor = ref._parent if isinstance(ref, CellBase) else None
+        while ancestor is not None and ancestor is not self:
+            ancestor = ancestor._parent
+        return ancestor is self
+
     # --- state ---
 
     @property
@@ -176,6 +197,28 @@ class CellBase(ActorRef[Any]):
             self._gate &= ~PAUSED
         else:
             self._gate |= PAUSED
+        if self._rare is not None and self._rare.observers:
+            self._rare.notify_observers()
+
+    def _next_context(self) -> Context:
+        """Return the context variables of the instance, for its next handler or hook.
+
+        It is a copy, which replaces the previous context: that may still be entered, by the code
+        that starts a task or by an abandoned thread.
+        """
+        previous = self.system._context if self._context is None else self._context
+        context = self._context = previous.copy()
+        return context
+
+    def _interruption(self) -> ActorStopped:
+        """Return the error for an ask whose handler is cancelled or abandoned."""
+        if self._reason is None:
+            return self._restarted_error()
+        return ActorStopped(self.address, KILLED)
+
+    def _restarted_error(self) -> ActorStopped:
+        cause = None if self._rare is None else self._rare.cause
+        return ActorStopped(self.address, "restarted", None if cause is None else cause[0])
 
     def _uncommon(self) -> Rare:
         rare = self._rare

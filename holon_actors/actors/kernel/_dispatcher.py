@@ -152,7 +152,11 @@ class Dispatcher:
         end = now + TURN_S
         while ready:
             self.current = cell = ready.popleft()
-            messages = run(cell)
+            if cell._gate:
+                messages = run(cell)
+            else:
+                context = cell._context
+                messages = (cell._next_context() if context is None else context).run(run, cell)
             then = now
             self.now = now = clock()
             if now - then > slow_s and self._reported_at < then:
@@ -176,6 +180,7 @@ class Dispatcher:
         receive = cell._handler or cell._actor.receive  # type: ignore[union-attr]
         count = 0
         item: Any = None
+        raised = None
         try:
             while queue:
                 cell._current = item = queue.popleft()
@@ -192,12 +197,15 @@ class Dispatcher:
                 if cell._gate or count == BATCH:
                     break
         except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
-            cell._processed += count
-            cell._scheduled = False
-            failed(cell, item, error)
-            return count
+            raised = error
         cell._processed += count
-        if queue or cell._gate or cell._attended:
+        if raised is not None:  # not in the `except` block, as `failed` may call the handler
+            cell._scheduled = False
+            try:
+                failed(cell, item, raised)
+            finally:
+                del raised  # its traceback refers to this frame
+        elif queue or cell._gate or cell._attended:
             cell.after_batch()
         else:
             cell._scheduled = False
@@ -308,7 +316,7 @@ class Dispatcher:
             self._watchdog.unpark(self)
         try:
             receive = cell.handler()
-            result = self._context.copy().run(receive, envelope[0], envelope[1])
+            result = cell._next_context().run(receive, envelope[0], envelope[1])
             conclude(cell, envelope, result)
         except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
             try:

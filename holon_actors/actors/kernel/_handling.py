@@ -13,10 +13,16 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
 from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._gate import BUSY, EXITS
+from holon_actors.actors.kernel._gate import BUSY, CONTROL, EXITS
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
-from holon_actors.actors.kernel.envelopes import Envelope, enveloped, is_marker
+from holon_actors.actors.kernel.envelopes import (
+    Envelope,
+    enveloped,
+    is_marker,
+    is_own_message,
+    opened,
+)
 from holon_actors.actors.kernel.reasons import KILLED
 
 if TYPE_CHECKING:
@@ -31,7 +37,11 @@ def conclude(cell: Cell, item: Any, result: Any) -> None:
         cell._gate |= BUSY
         cell._began = cell._dispatcher.clock()
         # The task clears the cell's fields itself when it ends, so it needs no callback.
-        cell._task = cell.system._handlers.start(_drive(cell, item, result))
+        task = cell.system._handlers.start(_drive(cell, item, result), cell._next_context())
+        if task is not None:
+            cell._task = task
+            if cell._gate & CONTROL:
+                _lifecycle.limit_if_ending(cell)
     else:
         reply(cell, enveloped(item), result)
 
@@ -56,10 +66,13 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
     """Finish a waiting handler, then handle further messages while the gate allows it."""
     envelope = enveloped(item)
     error: BaseException | None = None
-    cell._task = asyncio.current_task()
+    task = cell._task = asyncio.current_task()
     try:
         dispatcher = cell._dispatcher
-        reply(cell, envelope, await dispatcher.watched(cell, awaitable))
+        result = await dispatcher.watched(cell, awaitable)
+        if cell._task is not task:
+            return  # it was abandoned, see `_shutdown_limit`
+        reply(cell, envelope, result)
         queue = cell._queue
         for _ in range(dispatcher.batch):
             if cell._gate != BUSY or not queue:
@@ -72,14 +85,21 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
             result = cell.handler()(message, sender)
             if result is not None and hasattr(result, "__await__"):
                 result = await dispatcher.watched(cell, result)
+                if cell._task is not task:
+                    return
             elif dispatcher.times is not None:
                 dispatcher.times.note(cell._cls, 1, dispatcher.clock() - cell._began)
             if answer is not None:
                 reply(cell, envelope, result)
-    except asyncio.CancelledError as cancelled:
-        error = _interrupted(cell, envelope, cancelled)
     except BaseException as raised:  # noqa: BLE001  # the handler's, see `failed`
-        error = raised
+        if cell._task is not task:
+            return
+        is_cancelled = isinstance(raised, asyncio.CancelledError)
+        error = _interrupted(cell, envelope, raised) if is_cancelled else raised
+    _after_task(cell, envelope, error)
+
+
+def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None) -> None:
     cell._task = None
     cell._gate &= ~BUSY
     if error is not None and not isinstance(error, asyncio.CancelledError):
@@ -96,24 +116,23 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
         raise error
 
 
-def _interrupted(
-    cell: Cell, envelope: Envelope, cancelled: asyncio.CancelledError
-) -> BaseException | None:
-    """Return the meaning of a CancelledError: None after a kill, the error itself if the task was
-    cancelled from outside, or `HandlerCancelled` if the handler raised it.
+def _interrupted(cell: Cell, envelope: Envelope, cancelled: BaseException) -> BaseException | None:
+    """Return the meaning of a CancelledError: None after a kill or a time limit, the error itself
+    if the task was cancelled from outside, or `HandlerCancelled` if the handler raised it.
     """
-    killed = cell._reason == KILLED
-    if not killed and not cancelled_from_outside():
+    is_wanted = cell._reason == KILLED or cell._uncommon().cancelled is cell._task
+    if not is_wanted and not cancelled_from_outside():
         return _leaked(cell, envelope[0], cancelled)
     cell._replied = False
-    reject(envelope[2], ActorStopped(cell.address, KILLED))
-    if killed:
+    if is_wanted:
+        reject(envelope[2], cell._interruption())
         return None
+    reject(envelope[2], ActorStopped(cell.address, KILLED))
     _lifecycle.stop(cell, KILLED)
     return cancelled
 
 
-def _leaked(cell: Cell, message: Any, cancelled: asyncio.CancelledError) -> HandlerCancelled:
+def _leaked(cell: Cell, message: Any, cancelled: BaseException) -> HandlerCancelled:
     error = HandlerCancelled(cell.address, type(message).__name__)
     error.__cause__ = cancelled
     return error
@@ -121,11 +140,14 @@ def _leaked(cell: Cell, message: Any, cancelled: asyncio.CancelledError) -> Hand
 
 def failed(cell: Cell, item: Any, error: BaseException) -> None:
     """Reject the ask with the handler's exception, then let the supervisor decide. If `item` has
-    four parts, nothing has failed: it is a marker whose signal is due, or a message of a trace.
+    four parts, nothing has failed: it is a marker whose signal is due, an own message, or a
+    message of a trace.
     """
     if type(item) is tuple and len(item) == 4:
         if is_marker(item):
             cell._reach(item)
+        elif is_own_message(item):
+            _handle_own(cell, item)
         else:
             from holon_actors.actors.kernel._traced import handle  # noqa: PLC0415  # rarely used
 
@@ -148,6 +170,18 @@ def failed(cell: Cell, item: Any, error: BaseException) -> None:
     if exits:
         assert error.__cause__ is not None
         raise error.__cause__
+
+
+def _handle_own(cell: Cell, item: Any) -> None:
+    if not cell._take_own(item):
+        return
+    envelope = opened(item)
+    try:
+        result = cell.handler()(envelope[0], envelope[1])
+        if result is not None:
+            conclude(cell, envelope, result)
+    except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+        failed(cell, envelope, error)
 
 
 def _unstash_failing(cell: Cell) -> None:

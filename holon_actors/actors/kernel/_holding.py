@@ -11,9 +11,9 @@ from typing import Any
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._enqueue import spill
-from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS
+from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
 from holon_actors.actors.kernel._threads import ThreadCell
-from holon_actors.actors.kernel.envelopes import is_marker, opened
+from holon_actors.actors.kernel.envelopes import is_marker, is_own_message, opened
 
 __all__ = ["can_step", "handle_next", "hold", "is_held", "let_go"]
 
@@ -36,7 +36,7 @@ def let_go(cell: Cell) -> None:
 
 def can_step(cell: Cell) -> bool:
     """Return whether a held actor is at no message and at no step of its lifecycle."""
-    return not cell._gate & (BUSY | CONTROL | PAUSED)
+    return not cell._gate & (BUSY | CONTROL | PAUSED | WAITING)
 
 
 def handle_next(cell: Cell) -> Any:
@@ -59,6 +59,8 @@ def handle_next(cell: Cell) -> Any:
             cell._reach(item)
             if not can_step(cell):
                 return item[0]
+            continue
+        if is_own_message(item) and not cell._take_own(item):
             continue
         cell._processed += 1
         _begin(cell, item)

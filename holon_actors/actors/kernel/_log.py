@@ -111,6 +111,16 @@ class KernelLog:
                 exc_info=error if informative else None,
             )
 
+    def start_overdue(self, cell: Cell, why: str) -> None:
+        """Warn that the next child starts although this one is not ready."""
+        if self._admit("late starts", logging.WARNING):
+            _logger.warning("%s %s, so the next child starts now", cell.address, why)
+
+    def stop_overdue(self, cell: Cell, what: str) -> None:
+        """Warn that the code of an actor is cancelled or abandoned, as its time to stop is over."""
+        if self._admit("late stops", logging.WARNING):
+            _logger.warning("%s %s", cell.address, what)
+
     def blocking(self, blocking: BlockingHandler) -> None:
         """Log a handler that has blocked the event loop, after it has returned."""
         if self._admit("blocking handlers", logging.WARNING):

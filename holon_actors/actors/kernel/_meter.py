@@ -83,7 +83,11 @@ class MeteredDispatcher(Dispatcher):
         end = now + TURN_S
         while ready:
             self.current = cell = ready.popleft()
-            messages = run(cell)
+            if cell._gate:
+                messages = run(cell)
+            else:
+                context = cell._context
+                messages = (cell._next_context() if context is None else context).run(run, cell)
             then = now
             self.now = now = clock()
             if now - then > slow_s and self._reported_at < then:

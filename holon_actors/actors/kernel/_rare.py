@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import enum
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -13,13 +15,25 @@ if TYPE_CHECKING:
     import asyncio
 
     from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel._ordering import OrderedRestart
+    from holon_actors.actors.kernel.events import Subscription
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.timers import Cancellable, ReceiveTimer
 
-__all__ = ["Rare"]
+__all__ = ["START_TIMEOUT_S", "Phase", "Rare"]
+
+START_TIMEOUT_S = 10.0
 
 # The number of marks of arrival that are kept. If there are more, every other one is removed.
 _MARKS = 64
+
+
+class Phase(enum.Enum):
+    """How far a restart has come with the old instance."""
+
+    ACTIVE = "active"
+    RETIRING = "retiring"  # its handler, its `restarting` hook or its children are awaited
+    RETIRED = "retired"  # there is no instance, and the next one waits for its turn
 
 
 class Rare:
@@ -27,24 +41,39 @@ class Rare:
 
     __slots__ = (
         "behaviours",
+        "cancelled",
+        "cause",
         "childless",
         "deferred",
         "ended",
         "error",
         "escalated",
+        "escalated_children",
+        "generation",
         "group_past",
         "groups",
+        "has_abandoned_code",
+        "is_new",
+        "is_overdue",
+        "is_start_overdue",
         "marks",
+        "observers",
         "past",
+        "phase",
         "pipes",
+        "position",
         "receive_timeout",
+        "restart",
         "restarts",
         "senders",
         "shutdown_s",
         "shutdown_timer",
         "signals",
+        "start_timeout_s",
         "stash",
-        "step",
+        "steps",
+        "stops_children",
+        "subscriptions",
         "temporary",
         "timers",
         "watchers",
@@ -65,13 +94,16 @@ class Rare:
         self.timers: dict[Cancellable, None] = {}
         self.pipes: dict[asyncio.Task[Any], None] = {}
         self.receive_timeout: ReceiveTimer | None = None
+        # Those of which the actor is the owner or the listener. True: they end with the instance.
+        self.subscriptions: dict[Subscription, bool] | None = None
         # Actors that are notified of this actor's end, and actors whose end it is notified of
         self.watchers: dict[Cell, None] = {}
         self.watching: dict[Any, None] = {}
         self.groups: dict[str, None] = {}
         # Lifecycle
-        # The step that is due when CONTROL is set, unless the actor is to stop.
-        self.step: Callable[[], None] | None = None
+        # The steps that are due, in order, when CONTROL is set. A stop replaces them.
+        self.steps: tuple[Callable[[], None], ...] = ()
+        self.generation = 0  # the number of instances that were replaced
         self.error: BaseException | None = None  # the failure that ended the actor
         self.restarts = 0
         self.past: tuple[float, ...] = ()  # times of this actor's restarts, within the window
@@ -79,10 +111,34 @@ class Rare:
         self.group_past: tuple[float, ...] = ()
         self.temporary = False  # never restarted, whatever the strategy decides
         self.escalated = False  # failed, and its parent fails for it
-        self.shutdown_s: float | None = None  # time that a stop may take before the actor is killed
-        self.shutdown_timer: asyncio.TimerHandle | None = None
+        self.escalated_children: tuple[Cell, ...] = ()
+        self.stops_children = False  # its step waits until they have stopped
         self.childless: asyncio.Future[None] | None = None  # resolved when the last child has ended
         self.ended: list[asyncio.Future[None]] = []  # resolved when this actor has ended
+
+        # The time limit of a stop or restart, see `_shutdown_limit`
+        self.shutdown_s: float | None = None  # of its `Child`
+        self.shutdown_timer: asyncio.TimerHandle | None = None
+        self.is_overdue = False
+        self.cancelled: object = None  # the task that was cancelled so that it can stop or restart
+        self.has_abandoned_code = False  # a handler or hook of this instance may still be running
+
+        # Ordered starts and restarts, see `_ordering`
+        self.restart: OrderedRestart | None = None  # until the new instance is to start
+        self.phase = Phase.ACTIVE
+        self.cause: tuple[BaseException, Any] | None = None  # the error, and the failed message
+        self.is_new = False  # it has not had an instance yet
+        self.is_start_overdue = False  # later siblings no longer wait until it is ready
+        self.position = math.inf  # among the children of a `Supervisor`
+        self.start_timeout_s = START_TIMEOUT_S  # for each of its children
+        self.observers: tuple[asyncio.Future[None], ...] = ()  # resolved at its next change
+
+    def notify_observers(self) -> None:
+        """Wake the ordered restarts that wait for this actor."""
+        observers, self.observers = self.observers, ()
+        for observer in observers:
+            if not observer.done():
+                observer.set_result(None)
 
     def note_arrivals(self, gone: int, latest: int, now: float) -> None:
         """Record at time `now` that the newest message has number `latest`, and that all messages

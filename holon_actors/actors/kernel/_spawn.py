@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorLimitReached, ActorStopped, NameTaken
-from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import ELSEWHERE
 from holon_actors.actors.kernel._state import ENDED
@@ -34,6 +34,7 @@ class Options:
     dispatcher: str = "loop"
     supervision: Strategy | None = None
     cell: type[Cell] | None = None  # overrides the kind of cell that the dispatcher stands for
+    is_deferred: bool = False  # it gets its instance from an ordered start
 
 
 _DEFAULT = Options()
@@ -78,11 +79,14 @@ def spawn(
     key = cell._uid if name is None else name
     children[key] = cell
     system._live += 1
+    if options.is_deferred:
+        _lifecycle.defer(cell)
+        return cell
     if cell._gate & ELSEWHERE:
         cell._construct()
         return cell
     try:
-        _lifecycle.build(cell)
+        _steps.build(cell)
     except BaseException:
         _lifecycle.discard(cell)
         raise

@@ -36,10 +36,10 @@ class State(enum.Enum):
 ENDED = (State.STOPPING, State.STOPPED)
 
 TRANSITIONS: dict[State, tuple[State, ...]] = {
-    State.STARTING: (State.RUNNING, State.FAILED, State.STOPPING),
+    State.STARTING: (State.RESTARTING, State.RUNNING, State.FAILED, State.STOPPING),
     State.RUNNING: (State.STARTING, State.FAILED, State.RESTARTING, State.STOPPING),
     State.FAILED: (State.RUNNING, State.RESTARTING, State.STOPPING),
-    State.RESTARTING: (State.RUNNING, State.FAILED, State.STOPPING),
+    State.RESTARTING: (State.RESTARTING, State.RUNNING, State.FAILED, State.STOPPING),
     State.STOPPING: (State.STOPPED,),
     State.STOPPED: (),
 }

@@ -64,6 +64,8 @@ class SystemBase:
         # Called for the metrics of what runs on this system.
         self._metric_sources: dict[Source, None] = {}
         self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._step_cells: dict[asyncio.Task[Any] | None, Cell] = {}  # by the task of a hook
+        self._abandoned: set[asyncio.Task[Any]] = set()  # they have ignored their cancellation
         self._made_in = os.getpid()
         # In a process that was forked from the system's own: all that `_forked` has removed.
         self._left_in_fork: list[Any] | None = None
@@ -112,12 +114,15 @@ class SystemBase:
         """Return the roots of the trees of actors: of the users' and, if any, of the system's."""
         raise NotImplementedError
 
-    def _start_task(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def _start_task(
+        self, coroutine: Coroutine[Any, Any, T], context: contextvars.Context | None = None
+    ) -> asyncio.Task[T]:
         """Run a coroutine in a task. Its exception goes to the event loop's exception handler. The
         coroutine takes its first step even if the task is cancelled before, and gets the
         cancellation where it waits.
         """
-        task = self.loop.create_task(BeginsFirst(coroutine), context=self._context.copy())
+        context = self._context.copy() if context is None else context
+        task = self.loop.create_task(BeginsFirst(coroutine), context=context)
         self._tasks[task] = None
         task.add_done_callback(self._task_done)
         return task
@@ -131,6 +136,12 @@ class SystemBase:
             self._tasks[task] = None
             task.add_done_callback(self._task_done)
         return task
+
+    def _abandon_task(self, task: asyncio.Task[Any]) -> None:
+        """Note that a task no longer belongs to its actor."""
+        self._step_cells.pop(task, None)
+        self._abandoned.add(task)
+        task.add_done_callback(self._abandoned.discard)
 
     def _task_done(self, task: asyncio.Task[Any]) -> None:
         self._tasks.pop(task, None)

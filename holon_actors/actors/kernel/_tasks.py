@@ -32,8 +32,10 @@ Work = Coroutine[Any, Any, None]
 class HandlerTasks(Protocol):
     """Starts the tasks of handlers that wait."""
 
-    def start(self, work: Work) -> asyncio.Task[None] | None:
-        """Begin `work` now. Return a task for the rest, or None if `work` has finished."""
+    def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
+        """Begin `work` now, by default in a copy of the system's context. Return a task for the
+        rest, or None if `work` has finished.
+        """
         ...
 
     async def close(self) -> None:
@@ -50,9 +52,11 @@ class EagerTasks:
         self._loop = loop
         self._context = context
 
-    def start(self, work: Work) -> asyncio.Task[None] | None:
-        """Begin `work` now. Return a task for the rest, or None if `work` has finished."""
-        context = self._context.copy()
+    def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
+        """Begin `work` now, by default in a copy of the system's context. Return a task for the
+        rest, or None if `work` has finished.
+        """
+        context = self._context.copy() if context is None else context
         task: asyncio.Task[None] = asyncio.Task(
             work,
             loop=self._loop,
@@ -71,15 +75,14 @@ class _SpareTask:
     The coroutine takes its first step outside of any task, while asyncio is made to believe that
     the spare task is the current one. The spare task is woken only if the coroutine has to wait.
     Code that asked for the current task in the first step (a timeout, a task group) therefore has
-    the task that runs all later steps.
+    the task that runs all later steps. The coroutine has a context of its own.
     """
 
-    __slots__ = ("_taken_over", "_wake", "context", "task")
+    __slots__ = ("_taken_over", "_wake", "task")
 
     def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
         self._wake: asyncio.Future[None] = loop.create_future()
-        self._taken_over: tuple[Work, Any] | None = None
-        self.context = context
+        self._taken_over: tuple[Work, Any, Context] | None = None
         steps = self._continue()
         # Begin the generator, so that it catches a cancellation before the task's first step.
         next(steps)
@@ -90,9 +93,9 @@ class _SpareTask:
         """True if neither the spare task nor its latest coroutine was cancelled."""
         return not (self.task.done() or self.task.cancelling())
 
-    def take_over(self, work: Work, wanted: Any) -> None:
+    def take_over(self, work: Work, wanted: Any, context: Context) -> None:
         """Go on with `work` when `wanted`, which its first step yielded, is done."""
-        self._taken_over = (work, wanted)
+        self._taken_over = (work, wanted, context)
         # If it is done, `work` has cancelled its task, and gets the cancellation where it waits.
         if not self._wake.done():
             self._wake.set_result(None)
@@ -111,18 +114,21 @@ class _SpareTask:
             if not _cancel_awaited(self._taken_over[1]):
                 error = cancelled
         assert self._taken_over is not None
-        work, wanted = self._taken_over
+        work, wanted, context = self._taken_over
         while True:
             if error is None:
                 try:
                     yield wanted
                 except GeneratorExit:
-                    work.close()
+                    context.run(work.close)
                     raise
                 except BaseException as thrown:  # noqa: BLE001  # goes to the coroutine
                     error = thrown
             try:
-                wanted = work.send(None) if error is None else work.throw(error)
+                if error is None:
+                    wanted = context.run(work.send, None)
+                else:
+                    wanted = context.run(work.throw, error)
             except StopIteration:
                 return
             error = None
@@ -145,8 +151,11 @@ class SpareTasks:
         # Spare tasks. There are as many as handlers were nested without waiting (one asks another).
         self._spares: list[_SpareTask] = []
 
-    def start(self, work: Work) -> asyncio.Task[None] | None:
-        """Begin `work` now. Return a task for the rest, or None if `work` has finished."""
+    def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
+        """Begin `work` now, by default in a copy of the system's context. Return a task for the
+        rest, or None if `work` has finished.
+        """
+        context = self._context.copy() if context is None else context
         loop = self._loop
         spares = self._spares
         spare = spares.pop() if spares else None
@@ -157,7 +166,7 @@ class SpareTasks:
             leave_task(loop, outer)
         enter_task(loop, spare.task)
         try:
-            wanted = spare.context.run(work.send, None)
+            wanted = context.run(work.send, None)
         except BaseException as ended:  # StopIteration, or the exception of `work`
             if spare.reusable:
                 spares.append(spare)
@@ -168,7 +177,7 @@ class SpareTasks:
             leave_task(loop, spare.task)
             if outer is not None:
                 enter_task(loop, outer)
-        spare.take_over(work, wanted)
+        spare.take_over(work, wanted, context)
         return spare.task
 
     async def close(self) -> None:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._enqueue import take_unread
-from holon_actors.actors.kernel._gate import ELSEWHERE
+from holon_actors.actors.kernel._gate import ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel._shutdown_limit import clear_limit
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import reject_anywhere
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, opened
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_own_message, opened
 from holon_actors.actors.kernel.events import ActorTerminated
 from holon_actors.actors.kernel.mailbox import Queue
 from holon_actors.actors.kernel.reasons import STOPPED
@@ -20,7 +22,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel._rare import Rare
 
-__all__ = ["finish", "leave_instance", "reject_late"]
+__all__ = ["finish", "leave_instance", "reject_late", "release_callers"]
 
 
 def finish(cell: Cell) -> None:
@@ -34,9 +36,11 @@ def finish(cell: Cell) -> None:
     cell._become(State.STOPPED)
     rare = cell._rare
     if rare is not None:
-        leave_instance(cell)
+        _cancel_work(cell, rare)
+        _cancel_subscriptions(rare, only_owned=False)
     _reject_unread(cell)
     cell._actor = None
+    cell._context = None
     cell._handler = None
     if cell._gate & ELSEWHERE:
         cell._release_dispatcher()
@@ -61,8 +65,9 @@ def _leave_parent(cell: Cell) -> None:
 
 
 def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
-    if rare.shutdown_timer is not None:
-        rare.shutdown_timer.cancel()
+    clear_limit(cell)
+    rare.restart = None
+    rare.steps = ()
     for name in tuple(rare.groups):
         cell.system.groups._forget(name, cell)
     for watched in tuple(rare.watching):
@@ -83,7 +88,7 @@ def _reject_unread(cell: Cell) -> None:
         ended = cell._ended_error()
         if rare is not None:
             for item in rare.stash:
-                _reject(cell, item, ended)
+                _reject(cell, opened(item), ended)
         if first is not None:
             _reject(cell, opened(first), ended)
         if queue is not None:
@@ -100,7 +105,8 @@ def _reject_queue(cell: Cell, queue: Queue, ended: ActorStopped) -> None:
             item = queue.popleft()
         except IndexError:
             return
-        _reject(cell, opened(item), ended)
+        if not is_own_message(item) or cell._take_own(item):
+            _reject(cell, opened(item), ended)
 
 
 def reject_late(cell: Cell, queue: Queue) -> None:
@@ -129,10 +135,27 @@ def _release_waiting(rare: Rare, ended: ActorStopped) -> None:
 
 
 def leave_instance(cell: Cell) -> None:
-    """Cancel the timers and pipes of the instance, drop its behaviours, and return the stash to the
-    mailbox.
+    """End all that the instance owns, before a new one replaces it. Its children stop afterwards.
+
+    Messages of its timers and pipes that are still unread are dropped when their turn comes.
     """
     rare = cell._uncommon()
+    rare.generation += 1
+    _cancel_work(cell, rare)
+    _cancel_subscriptions(rare, only_owned=True)
+    for watched in tuple(rare.watching):
+        if cell._is_above(watched):
+            watched._remove_watcher(cell)
+    for reply in tuple(rare.deferred):
+        reply._abandon(cell._restarted_error())
+    if rare.signals:
+        rare.signals = deque(each for each in rare.signals if isinstance(each[0], Terminated))
+        if not rare.signals:
+            cell._gate &= ~SIGNALS
+
+
+def _cancel_work(cell: Cell, rare: Rare) -> None:
+    """Cancel timers and pipes, drop the behaviours, and return the stash to the mailbox."""
     for timer in tuple(rare.timers):
         timer.cancel()
     for pipe in tuple(rare.pipes):
@@ -143,6 +166,25 @@ def leave_instance(cell: Cell) -> None:
     rare.behaviours.clear()
     cell._handler = None
     cell._unstash()
+
+
+def _cancel_subscriptions(rare: Rare, *, only_owned: bool) -> None:
+    for subscription, is_owned in tuple((rare.subscriptions or {}).items()):
+        if is_owned or not only_owned:
+            subscription.cancel()
+
+
+def release_callers(cell: Cell) -> None:
+    """Fail the `ask` and `send` calls that wait for an actor that has begun to stop. Its children
+    may be among the callers, and it waits for them.
+    """
+    ended = cell._ended_error()
+    for item in tuple(cell._queue or ()):
+        if (answer := opened(item)[2]) is not None:
+            reject_anywhere(cell.system, answer, ended)
+    rare = cell._uncommon()
+    for turn in rare.senders:
+        _resolve(turn)
 
 
 def _resolve(future: asyncio.Future[None]) -> None:

@@ -20,16 +20,15 @@ from typing import Any
 
 import pykka
 
-from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._handling import conclude, exited, failed
 from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel._running import call_as
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.construction import Construction
-from holon_actors.actors.kernel.envelopes import Envelope, opened
-from holon_actors.actors.kernel.reasons import KILLED
+from holon_actors.actors.kernel.envelopes import Envelope, is_own_message, opened
 
 __all__ = ["ThreadCell", "Threads"]
 
@@ -183,6 +182,7 @@ class ThreadCell(Cell):
         running = _ThreadWork(self._abandon_thread)
         self._gate |= BUSY
         self._task = running
+        context = self._next_context()
 
         def finish(result: Any) -> None:
             if running.abandoned:
@@ -191,7 +191,7 @@ class ThreadCell(Cell):
                 done(result)
 
         def run() -> None:
-            result = work(running)
+            result = context.run(call_as, self, work, running)
             try:
                 loop.call_soon_threadsafe(finish, result)
             except RuntimeError:
@@ -207,12 +207,14 @@ class ThreadCell(Cell):
             super()._cancel_task()
 
     def _abandon_thread(self) -> None:
-        """End the wait for the thread after a kill. The thread itself may run on."""
+        """End the wait for the thread after a kill or a time limit. It may continue to run."""
         item, self._current = self._current, None
         if item is not None:
-            reject(opened(item)[2], ActorStopped(self.address, KILLED))
+            reject(opened(item)[2], self._interruption())
         self._task = None
         self._gate &= ~BUSY
+        self._replied = False
+        self._uncommon().has_abandoned_code = True
         if self._construction is not None:
             self._construction.settle()
         self._replace_thread()
@@ -236,8 +238,8 @@ class ThreadCell(Cell):
         context = copy_context()  # that of the caller of `spawn`, as on the event loop
 
         def build(running: _ThreadWork) -> None:
-            context.run(construction.run, partial(_lifecycle.build, self))
-            if running.abandoned:
+            context.run(construction.run, partial(_steps.build, self))
+            if running.abandoned and self._reason is not None:
                 self._actor = None
 
         self._run_in_thread(build, partial(self._constructed, construction))
@@ -293,6 +295,10 @@ class ThreadCell(Cell):
                 if running.abandoned or running.last or self._gate != BUSY | ELSEWHERE or not queue:
                     return None
                 self._current = item = queue.popleft()
+                if is_own_message(item):
+                    if not self._take_own(item):
+                        continue
+                    item = opened(item)
                 self._processed += 1
             outcome = self._handle(item, running)
             if outcome is not None:
@@ -345,12 +351,14 @@ class ThreadCell(Cell):
 
     async def _call_hook(self, hook: Callable[..., Any], *args: Any) -> None:
         done: Future[Any] = Future()
+        of_task = self._context
+        context = self._next_context()
 
         def call() -> None:
             if not done.set_running_or_notify_cancel():
                 return
             try:
-                done.set_result(hook(*args))
+                done.set_result(context.run(call_as, self, hook, *args))
             except BaseException as error:  # noqa: BLE001  # raised again where the hook is awaited
                 done.set_exception(error)
 
@@ -359,10 +367,12 @@ class ThreadCell(Cell):
             result = await asyncio.wrap_future(done, loop=self.system.loop)
         except asyncio.CancelledError:
             if not done.done():
-                self._replace_thread()  # the actor was killed while the hook blocked its thread
+                self._uncommon().has_abandoned_code = True
+                self._replace_thread()  # the hook blocks the old one
             done.add_done_callback(_close_result)
             raise
         if hasattr(result, "__await__"):
+            self._context = of_task  # in which the hook continues
             await result
 
     def _release_dispatcher(self) -> None:

@@ -21,7 +21,7 @@ from holon_actors.actors.kernel._gate import BATCH
 from holon_actors.actors.kernel._handling import conclude, failed
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import reject_late
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, opened
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_own_message, opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace
@@ -113,9 +113,11 @@ class TracedCell(Cell):
             if is_marker(item):
                 self._queue.extendleft((item,))
                 return count
+            if is_own_message(item) and not self._take_own(item):
+                continue
             tracer.left -= 1
             self._processed += 1
-            if type(item) is tuple and len(item) == 4:
+            if type(item) is tuple and len(item) == 4 and not is_own_message(item):
                 handle(self, item)
             else:
                 message, sender, answer = opened(item)

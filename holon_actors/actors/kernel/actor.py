@@ -19,14 +19,14 @@ from holon_actors.actors.kernel._inspect import watch_depth
 from holon_actors.actors.kernel._log import instance_advice
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.envelopes import Envelope, opened
+from holon_actors.actors.kernel.envelopes import Envelope, OwnSource, is_own_message, opened
 from holon_actors.actors.kernel.mailbox import Mailbox, capacity_of
 from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND, STOPPED, UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.signals import PipeFailed, Signal
-from holon_actors.actors.kernel.supervision import Strategy
+from holon_actors.actors.kernel.supervision import Strategy, check_shutdown
 from holon_actors.actors.kernel.timers import ReceiveTimer, Timer
 
 if TYPE_CHECKING:
@@ -41,17 +41,25 @@ _logger = logging.getLogger("holon_actors.actor")
 
 
 class Actor:
-    """Base of all actors. Override `receive`, and hooks such as `started` as needed."""
+    """Base of all actors. Override `receive`, and hooks such as `started` as needed.
+
+    When the actor stops or restarts, its current handler and its last hook are each cancelled after
+    10 seconds. `class Uploader(Actor, shutdown=60)` sets another time, and `math.inf` none.
+    """
 
     __slots__ = ("_cell",)
 
     _cell: Cell
     _has_started_hook: ClassVar[bool] = False
     _has_stopped_hook: ClassVar[bool] = False
-    _stops_children_in_order: ClassVar[bool] = False
+    _orders_children: ClassVar[bool] = False
+    _shutdown_s: ClassVar[float | None] = None
 
-    def __init_subclass__(cls, **kwargs: Any) -> None:
+    def __init_subclass__(cls, *, shutdown: float | None = None, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)
+        if shutdown is not None:
+            check_shutdown(f"class {cls.__name__}", shutdown)
+            cls._shutdown_s = shutdown
         cls._has_started_hook = cls.started is not Actor.started
         cls._has_stopped_hook = cls.stopped is not Actor.stopped
 
@@ -105,7 +113,7 @@ class Actor:
     @property
     def children(self) -> tuple[ActorRef[Any], ...]:
         """The live actors spawned by this actor, oldest first."""
-        return tuple((self._cell._children or {}).values())
+        return self._cell._ordered_children()
 
     @property
     def system(self) -> ActorSystem:
@@ -200,6 +208,8 @@ class Actor:
         """
         cell = self._cell
         envelope = self._current("stash")
+        if is_own_message(cell._current):
+            envelope = cell._current  # so that it ends with this instance, also from the stash
         rare = cell._uncommon()
         capacity = capacity_of(cell._queue)
         if capacity is not None and len(rare.stash) >= capacity:
@@ -279,7 +289,7 @@ class Actor:
 
     def stop_child(self, ref: ActorRef[Any]) -> None:
         """Stop a child. Raises ValueError if `ref` is not a child of this actor."""
-        if ref not in self.children:
+        if self._cell._child(ref.path.rpartition("/")[2]) != ref:
             raise ValueError(f"{ref} is not a child of {self._cell.path}")
         ref.stop()
 
@@ -336,25 +346,31 @@ class Actor:
         The awaitable is cancelled when this actor stops or restarts. If the actor has already
         stopped, the awaitable is not started.
         """
-        self._cell.system._on_loop(self._start_pipe, awaitable)
+        source = OwnSource(self._cell._uncommon().generation)
+        self._cell.system._on_loop(self._start_pipe, awaitable, source)
 
-    def _start_pipe(self, awaitable: Awaitable[Any]) -> None:
+    def _start_pipe(self, awaitable: Awaitable[Any], source: OwnSource) -> None:
         cell = self._cell
-        if not cell.is_alive:
+        rare = cell._uncommon()
+        if not cell.is_alive or source.generation != rare.generation:
             if isinstance(awaitable, Coroutine):
                 awaitable.close()  # avoids the warning that it was never awaited
             return
-        pipes = cell._uncommon().pipes
+        pipes = rare.pipes
+
+        def report(error: BaseException) -> None:
+            if source.generation == rare.generation:
+                cell._signal(PipeFailed(error), cell)
 
         async def pipe() -> None:
             try:
-                cell.tell(await awaitable, cell)
+                cell._post_own(await awaitable, source)
             except asyncio.CancelledError as error:
                 if cancelled_from_outside():
                     raise
-                cell._signal(PipeFailed(error), cell)
+                report(error)
             except Exception as error:  # noqa: BLE001  # sent to the actor
-                cell._signal(PipeFailed(error), cell)
+                report(error)
 
         task = cell.system._start_task(pipe())
         pipes[task] = None

@@ -11,13 +11,17 @@ import weakref
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Self, TypeAlias
+from itertools import count
+from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
+from holon_actors.actors.kernel._running import is_of_holon, running_cell
+from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.system import ActorSystem
 
 __all__ = [
@@ -199,18 +203,49 @@ Listener: TypeAlias = "Callable[[Any], object] | ActorRef[Any]"
 class Subscription:
     """The subscription of one listener. Call `cancel` to unsubscribe."""
 
-    __slots__ = ("_cancelled", "_events", "_listener", "types")
+    __slots__ = ("_cancelled", "_cell", "_events", "_listener", "_made_by", "_number", "types")
 
     def __init__(self, events: Events, types: tuple[type, ...], listener: Listener) -> None:
         self._events = events
         self._listener = listener
         self._cancelled = False
+        self._cell: Cell | None = None  # with which it ends
+        self._made_by = (0, 0)  # the uid and the generation of an actor that has subscribed another
+        self._number = next(events._numbers)
         self.types = types
 
     def cancel(self) -> None:
         """Cancel the subscription. May be called twice, and from any thread."""
         self._cancelled = True
         self._events._remove(self)
+        if self._cell is not None:
+            (self._cell._uncommon().subscriptions or {}).pop(self, None)
+
+    def _end_with(self, cell: Cell, *, is_owned: bool) -> None:
+        """Be cancelled when an actor stops, and if `is_owned` also when it restarts."""
+        rare = cell._uncommon()
+        if rare.subscriptions is None:
+            rare.subscriptions = {}
+        rare.subscriptions[self] = is_owned
+        self._cell = cell
+        if cell._state is State.STOPPED:
+            self.cancel()
+
+    def _replace_earlier(self, caller: Cell) -> None:
+        """Cancel the same subscription that an earlier instance of the caller has made. It outlives
+        that instance, as its listener is another actor.
+        """
+        self._made_by = (caller._uid, caller._uncommon().generation)
+        if self._made_by[1] == 0:
+            return
+        if self._cell is not None:
+            others = tuple(self._cell._uncommon().subscriptions or ())
+        else:
+            others = tuple(self._events._subscriptions.get(self.types[0], ())) if self.types else ()
+        for other in others:
+            is_earlier = other._made_by[0] == caller._uid and other._made_by < self._made_by
+            if is_earlier and (other.types, other._listener) == (self.types, self._listener):
+                other.cancel()
 
     def _deliver(self, event: ActorEvent) -> None:
         if self._cancelled:
@@ -229,11 +264,12 @@ class Subscription:
 class Events:
     """The events of one system."""
 
-    __slots__ = ("_by_type", "_subscriptions", "_system")
+    __slots__ = ("_by_type", "_numbers", "_subscriptions", "_system")
 
     def __init__(self, system: ActorSystem) -> None:
         self._system = system
-        self._subscriptions: dict[Subscription, None] = {}
+        self._numbers = count()
+        self._subscriptions: dict[type, dict[Subscription, None]] = {}  # by the subscribed class
         # By event class, filled as events are published. Replaced when the subscriptions change,
         # not cleared, as that may happen on another thread while the event loop fills it.
         self._by_type: dict[type, tuple[Subscription, ...]] = {}
@@ -246,12 +282,42 @@ class Events:
 
         A function is called on the event loop and must not block. If it raises, the error goes to
         the event loop's exception handler, and the subscription stays.
+
+        If an actor subscribes itself or a function, the subscription ends with that instance, so
+        subscribe in `started`. Any subscription of an actor ends when that actor stops.
         """
         wanted = types if isinstance(types, tuple) else (types,)
         subscription = Subscription(self, wanted, listener)
-        self._subscriptions[subscription] = None
-        self._by_type = {}
+        for cls in wanted:
+            self._subscriptions.setdefault(cls, {})[subscription] = None
+        self._forget_listeners(wanted)
+        self._bind_to_actor(subscription)
         return subscription
+
+    def _bind_to_actor(self, subscription: Subscription) -> None:
+        listener: Any = subscription._listener
+        caller = running_cell(self._system)
+        if not isinstance(listener, ActorRef):
+            # Holon's components, which an actor may start, cancel their own subscriptions.
+            if caller is not None and not (caller._is_internal() or is_of_holon(listener)):
+                subscription._end_with(caller, is_owned=True)
+            return
+        if hasattr(listener, "_uncommon"):
+            subscription._end_with(cast("Cell", listener), is_owned=listener is caller)
+        if caller is not None and listener is not caller and not caller._is_internal():
+            subscription._replace_earlier(caller)
+
+    def _forget_listeners(self, changed: tuple[type, ...]) -> None:
+        known = tuple(self._by_type.items())
+        self._by_type = {kind: each for kind, each in known if not issubclass(kind, changed)}
+
+    def _listeners_of(self, kind: type) -> tuple[Subscription, ...]:
+        """Return the subscriptions for an event class, oldest first."""
+        found: dict[Subscription, None] = {}
+        for cls, subscriptions in tuple(self._subscriptions.items()):
+            if issubclass(kind, cls):
+                found.update(subscriptions)
+        return tuple(sorted(found, key=lambda each: each._number))
 
     def stream(self, *types: type, capacity: int = 1024) -> EventStream:
         """Return an async iterator over events of these classes, from now on. Without classes it
@@ -279,8 +345,7 @@ class Events:
         by_type = self._by_type
         listeners = by_type.get(kind)
         if listeners is None:
-            all_ = tuple(self._subscriptions)
-            listeners = by_type[kind] = tuple(s for s in all_ if issubclass(kind, s.types))
+            listeners = by_type[kind] = self._listeners_of(kind)
         for subscription in listeners:
             try:
                 subscription._deliver(event)
@@ -290,11 +355,15 @@ class Events:
                 )
 
     def _remove(self, subscription: Subscription) -> None:
-        if self._subscriptions.pop(subscription, self) is None:
-            self._by_type = {}
+        for cls in subscription.types:
+            subscriptions = self._subscriptions.get(cls, {})
+            subscriptions.pop(subscription, None)
+            if not subscriptions:
+                self._subscriptions.pop(cls, None)
+        self._forget_listeners(subscription.types)
 
     def _close(self) -> None:
-        for subscription in tuple(self._subscriptions):
+        for subscription in [each for of in self._subscriptions.values() for each in of]:
             if isinstance(subscription._listener, _StreamListener):
                 subscription._listener.close()
         self._subscriptions.clear()

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
-from holon_actors.actors.kernel.envelopes import opened
+from holon_actors.actors.kernel.envelopes import is_own_message, opened
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
@@ -33,6 +33,7 @@ __all__ = [
     "capacity_of",
     "make_queue",
     "put_marker",
+    "put_own",
 ]
 
 Overflow: TypeAlias = Literal["fail", "drop-new", "drop-old"]
@@ -43,6 +44,14 @@ def put_marker(queue: Queue, marker: Any, *, last: bool) -> Any:
     has no place, or None.
     """
     return queue.mark(marker, last=last) if isinstance(queue, QueueBase) else queue.append(marker)
+
+
+def put_own(queue: Queue, item: Any) -> None:
+    """Add a message of the actor's own timer or pipe, see `QueueBase.append_own`."""
+    if isinstance(queue, QueueBase):
+        queue.append_own(item)
+    else:
+        queue.append(item)
 
 
 class Queue(Protocol):
@@ -95,6 +104,14 @@ class QueueBase:
         Override this in a queue that refuses, drops or reorders.
         """
         return self.append(marker)
+
+    def append_own(self, item: Any, /) -> None:
+        """Add a message of the actor's own timer or pipe, also to a full queue. It is never
+        dropped, as the actor could not send it again.
+
+        Override this in a queue that rejects or drops.
+        """
+        self.append(item)
 
     def __len__(self) -> int:
         raise NotImplementedError
@@ -220,10 +237,22 @@ class BoundedQueue(QueueBase):
                 return None
             if not self._drop_old:
                 return item
-            self.taken += 1
-            oldest = self._items.popleft()
             self._items.append(item)
-            return oldest
+            return self._drop_oldest()
+
+    def _drop_oldest(self) -> Any:
+        """Remove the oldest item but the newest that is no own message, and return it or None."""
+        items = self._items
+        for at, oldest in enumerate(items):
+            if not is_own_message(oldest) and at < len(items) - 1:
+                self.taken += 1
+                del items[at]
+                return oldest
+        return None
+
+    def append_own(self, item: Any) -> None:
+        with self._lock:
+            self._items.append(item)
 
     def mark(self, marker: Any, *, last: bool) -> None:
         with self._lock:
@@ -309,6 +338,14 @@ class PriorityQueue(QueueBase):
         if error is not None:  # without the lock, as a subscriber may send a message to this queue
             self._report_error(error, item)
         return None
+
+    def append_own(self, item: Any) -> None:
+        rank = self._rank(item, self._stage)
+        with self._lock:
+            self._arrivals += 1
+            error = self._push(_Ranked(rank, self._arrivals, item))
+        if error is not None:
+            self._report_error(error, item)
 
     def _push(self, ranked: _Ranked) -> TypeError | None:
         try:

@@ -1,78 +1,167 @@
 """Pools: several workers of one class behind one reference.
 
 A message goes from the sender directly into the mailbox of a worker, and never through a mailbox of
-the pool. The pool is the parent of the workers and restarts them by its supervision. A worker that
-has ended for good gets no more messages.
+the pool. It never moves to another worker, as it may be a reply to this one. So the pool keeps a
+worker for as long as it has messages:
+
+- A worker that exceeds its restart limit restarts all the same. The failure escalates only when all
+  workers have exceeded theirs.
+- A restart of the pool restarts its workers, which keep their mailboxes.
+- A worker that `resize` removes gets no further message, and stops when it has nothing left to do.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import math
+import threading
+from collections.abc import Awaitable, Callable, Generator
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any
+from dataclasses import replace
+from itertools import count, islice
+from numbers import Integral
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel import _spawn
+from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
+from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.mailbox import Mailbox
-from holon_actors.actors.kernel.reasons import STOPPED
+from holon_actors.actors.kernel.reasons import FAILED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.routing import make_router
-from holon_actors.actors.kernel.signals import Terminated
-from holon_actors.actors.kernel.supervision import Strategy
+from holon_actors.actors.kernel.supervision import Directive, FailureDecision, Strategy
 from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["spawn_pool"]
+__all__ = ["PoolRef", "spawn_pool"]
+
+M_contra = TypeVar("M_contra", contravariant=True)
+
+_IDLE_CHECK_S = 0.02  # between two checks of the workers that `resize` has removed
+_START_RETRY_S = 1.0  # for a worker that keeps failing to start while others run
+
+
+class PoolRef(ActorRef[M_contra]):
+    """The reference of a pool, from `ActorSystem.spawn_pool`."""
+
+    __slots__ = ()
+
+    @property
+    def size(self) -> int:
+        """The number of workers, without those that have stopped or are being removed."""
+        raise NotImplementedError
+
+    def resize(self, size: int) -> Awaitable[None]:
+        """Add or remove workers, without losing a message. Any thread may call this.
+
+        A removed worker gets no further message, and stops when it has handled those that it has.
+        Await the result to wait for that. With "consistent-hash", some keys move to another worker,
+        which may start on a key before the previous worker has finished with it.
+
+        Raises `ConfigError` if `size` is below 1, `ActorStopped` if the pool has stopped, and the
+        errors of `spawn`.
+        """
+        raise NotImplementedError
 
 
 class _Worker:
-    """The name and the load of a worker, for `routing`."""
+    """A worker, with its name and load for `routing`."""
 
-    __slots__ = ("cell", "name")
+    __slots__ = ("cell", "name", "over_limit_at", "removed_at")
 
-    def __init__(self, cell: Cell) -> None:
+    def __init__(self, cell: Cell, name: str) -> None:
         self.cell = cell
-        self.name = cell.name
+        self.name = name
+        self.over_limit_at = -math.inf  # when it last exceeded its restart limit
+        self.removed_at = math.inf  # by `resize`
 
     @property
     def load(self) -> int:
         return self.cell.load
 
+    def is_idle(self, now: float) -> bool:
+        """Return whether a stop would lose nothing. A pipe may never finish, so it has a limit."""
+        cell = self.cell
+        rare = cell._uncommon()
+        if cell.load or cell._gate & BUSY or rare.stash or rare.deferred or rare.senders:
+            return False
+        return not rare.pipes or now - self.removed_at >= DEFAULT_S
 
-class _PoolCell(Cell):
+
+class _Removal:
+    """The result of `resize`, which need not be awaited."""
+
+    def __init__(self, cells: list[Cell], is_removed: Callable[[Cell], bool]) -> None:
+        self._cells = cells
+        self._is_removed = is_removed
+
+    def __await__(self) -> Generator[Any, None, None]:
+        for cell in self._cells:
+            while self._is_removed(cell):  # a later `resize` may have taken it back
+                yield from asyncio.sleep(_IDLE_CHECK_S).__await__()
+
+
+class _PoolCell(Cell, PoolRef[Any]):
     """The reference of a pool, which passes each message to the workers chosen by the routing."""
 
-    __slots__ = ("_draining", "_error", "_route", "_workers")
+    __slots__ = (
+        "_draining",
+        "_error",
+        "_idle_check",
+        "_lock",
+        "_members",
+        "_removed",
+        "_route",
+        "_size",
+        "_spawn_worker",
+        "_unable",
+        "_workers",
+    )
 
-    _error: BaseException | None  # the last failure that has cost a worker
     _route: Callable[[tuple[_Worker, ...], Any], tuple[_Worker, ...]]
-    _workers: tuple[_Worker, ...]
+    _spawn_worker: Callable[[str | None], Cell]
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._draining = False  # ends with its last worker
+        self._error: BaseException | None = None  # the last failure that has cost a worker
+        self._size = 0  # as requested
+        self._members: dict[Cell, _Worker] = {}
+        self._removed: dict[Cell, _Worker] = {}  # by `resize`, and not yet stopped
+        self._unable: dict[Cell, None] = {}  # members that keep failing to start
+        self._workers: tuple[_Worker, ...] = ()  # the members that get messages
+        self._idle_check: asyncio.TimerHandle | None = None
+        # Held from the choice of a worker until it has the message, as any thread may send one.
+        self._lock = threading.RLock()
+
+    # --- messages ---
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        workers = self._workers
-        if not workers:
-            self.system.dead_letter(message, sender, self, STOPPED)
-            return
-        for worker in self._pick(workers, message):
-            worker.cell.tell(message, sender)
+        with self._lock:
+            workers = self._workers
+            if not workers:
+                self.system.dead_letter(message, sender, self, STOPPED)
+                return
+            for worker in self._pick(workers, message):
+                worker.cell.tell(message, sender)
 
     async def ask(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Any:
-        workers = self._workers
-        if not workers:
-            raise self._nobody_left()
-        chosen = self._pick(workers, message)
+        if asyncio.get_running_loop() is not self.system._loop:
+            return await asyncio.wrap_future(self.ask_future(message, timeout, sender=sender))
+        with self._lock:
+            workers = self._workers
+            if not workers:
+                raise self._nobody_left()
+            chosen = self._pick(workers, message)
         if len(chosen) == 1 and chosen is not workers:
             return await chosen[0].cell.ask(message, timeout, sender=sender)
         asks = [worker.cell.ask(message, timeout, sender=sender) for worker in chosen]
@@ -81,37 +170,31 @@ class _PoolCell(Cell):
     def ask_future(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Future[Any]:
-        workers = self._workers
-        if not workers:
-            nobody = AskFuture()
-            nobody.set_exception(self._nobody_left())
-            return nobody
-        chosen = self._pick(workers, message)
-        asks = [worker.cell.ask_future(message, timeout, sender=sender) for worker in chosen]
+        with self._lock:
+            workers = self._workers
+            if not workers:
+                nobody = AskFuture()
+                nobody.set_exception(self._nobody_left())
+                return nobody
+            chosen = self._pick(workers, message)
+            asks = [worker.cell.ask_future(message, timeout, sender=sender) for worker in chosen]
         return asks[0] if len(chosen) == 1 and chosen is not workers else gathered(asks)
 
     _ask_blocking = ActorRef._ask_blocking
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        workers = self._workers
-        if not workers:
-            raise self._nobody_left()
-        for worker in self._pick(workers, message):
-            await worker.cell.send(message, sender)
-
-    def stop(self, *, drain: bool = False) -> None:
-        if not drain:
-            super().stop()
+        if asyncio.get_running_loop() is not self.system.loop:
+            await self.system._across(self, self.send, message, sender)
             return
-        self._draining = True
-        workers, self._workers = self._workers, ()
-        for worker in workers:
-            worker.cell.stop(drain=True)
-        self.system._on_loop(self._stop_if_drained)
-
-    def _stop_if_drained(self) -> None:
-        if self._draining and not self._children:
-            super().stop()
+        with self._lock:
+            workers = self._workers
+            if not workers:
+                raise self._nobody_left()
+            chosen = self._pick(workers, message)
+        for worker in chosen:
+            # A broadcast may wait so long for one worker that another is removed meanwhile.
+            if worker.cell.is_alive or worker.removed_at == math.inf:
+                await worker.cell.send(message, sender)
 
     def _nobody_left(self) -> ActorStopped:
         return ActorStopped(self.address, self._reason or STOPPED, self._failure or self._error)
@@ -124,9 +207,155 @@ class _PoolCell(Cell):
             self._key_failed(error, message)
             return (workers[0],)
 
+    def _update_routing(self) -> None:
+        members = () if self._draining else tuple(self._members.values())
+        able = tuple(worker for worker in members if worker.cell not in self._unable)
+        with self._lock:
+            self._workers = able or members
+
+    # --- size ---
+
+    @property
+    def size(self) -> int:
+        return len(self._members)
+
+    def resize(self, size: int) -> Awaitable[None]:
+        _check_size("resize", size)
+        return self.system._from_loop(self._resize, size)
+
+    def _resize(self, size: int) -> _Removal:
+        if self._reason is not None or self._draining:
+            raise self._nobody_left()
+        self._size = size
+        now = self.system.clock()
+        while len(self._members) > size:
+            cell, worker = self._members.popitem()
+            worker.removed_at = now
+            self._removed[cell] = worker
+        self._fill()
+        if self._removed and self._idle_check is None:
+            self._check_removed_later()
+        return self._removal()
+
+    def _removal(self) -> _Removal:
+        children = (self._children or {}).values()
+        return _Removal([cell for cell in children if self._is_removed(cell)], self._is_removed)
+
+    def _is_removed(self, cell: Cell) -> bool:
+        return cell._state is not State.STOPPED and cell not in self._members
+
+    def _fill(self) -> None:
+        """Add workers up to the requested size. A key goes by the name of its worker, so each takes
+        the first name that is free.
+        """
+        taken = {worker.name for worker in self._members.values()}
+        removed = {worker.name: worker for worker in self._removed.values()}
+        names = (name for n in count(1) if (name := f"worker-{n}") not in taken)
+        try:
+            for name in islice(names, max(self._size - len(self._members), 0)):
+                worker = removed.get(name)
+                if worker is None:
+                    is_free = self._child(name) is None  # else a worker of that name still stops
+                    worker = _Worker(self._spawn_worker(name if is_free else None), name)
+                self._removed.pop(worker.cell, None)
+                worker.removed_at = math.inf
+                if worker.cell._reason is None:
+                    self._members[worker.cell] = worker
+        finally:
+            self._update_routing()
+
+    def _check_removed_later(self) -> None:
+        system = self.system
+        self._idle_check = system.loop.call_later(
+            _IDLE_CHECK_S, self._stop_idle_removed, context=system._context.copy()
+        )
+
+    def _stop_idle_removed(self) -> None:
+        self._idle_check = None
+        now = self.system.clock()
+        for cell, worker in tuple(self._removed.items()):
+            if worker.is_idle(now):
+                _lifecycle.stop(cell, STOPPED)
+        if self._removed:
+            self._check_removed_later()
+
+    # --- failures and stops ---
+
+    def _review(self, child: Cell, decision: FailureDecision) -> FailureDecision:
+        worker = self._members.get(child) or self._removed.get(child)
+        if worker is None or not decision.is_over_limit or not self._policy.counts_per_child:
+            return decision
+        now = worker.over_limit_at = self.system.clock()
+        since = now - self._policy.window
+        if all(each.over_limit_at > since for each in self._members.values()):
+            return decision
+        backoff = self._policy.backoff
+        delay_s = backoff.delay_s(len(decision.past), self.system.rng) if backoff else 0.0
+        if child._current is None:  # no message is used up, so it could fail without end
+            delay_s = max(delay_s, min(_START_RETRY_S, self._policy.window / 2))
+            self._unable[child] = None
+            self._update_routing()
+        return FailureDecision(Directive.RESTART, delay_s, decision.past[1:])
+
+    def _child_restarted(self, child: Cell) -> None:
+        if child in self._unable:
+            del self._unable[child]
+            self._update_routing()
+
+    def _keeps_children(self) -> bool:
+        return True
+
+    def _restart_workers(self, error: BaseException) -> None:
+        """Give all workers a new instance and a new restart limit, and replace those that have
+        stopped.
+        """
+        self._uncommon().group_past = ()
+        workers = [*self._members.values(), *self._removed.values()]
+        for worker in workers:
+            worker.over_limit_at = -math.inf
+            rare = worker.cell._uncommon()
+            rare.past = ()
+            rare.cause = rare.cause or (error, None)
+            _lifecycle.restart([worker.cell])
+        if not self._draining:
+            self._fill()
+
+    def _child_stops(self, child: Cell) -> None:
+        if self._failure is not None and child._failure is None:  # so that its callers learn why
+            rare = child._uncommon()
+            rare.error = self._failure
+            rare.escalated = True
+        self._removed.pop(child, None)
+        self._unable.pop(child, None)
+        if self._members.pop(child, None) is not None:
+            self._error = child._failure or self._error
+            self._update_routing()
+        if not self._removed and self._idle_check is not None:
+            self._idle_check.cancel()
+            self._idle_check = None
+        if not (self._members or self._removed) and self._reason is None:
+            is_failure = self._error is not None and not self._draining
+            self._uncommon().error = self._error if is_failure else None
+            _lifecycle.stop(self, FAILED if is_failure else STOPPED)
+
+    def stop(self, *, drain: bool = False) -> None:
+        if not drain:
+            super().stop()
+            return
+        with self._lock:
+            self._draining = True
+            self._workers = ()
+        self.system._on_loop(self._drain_workers)
+
+    def _drain_workers(self) -> None:
+        for cell in (*self._members, *self._removed):
+            cell.stop(drain=True)
+
 
 class _Pool(Actor):
     """The parent of the workers."""
+
+    _cell: _PoolCell
 
     def __init__(
         self,
@@ -137,43 +366,30 @@ class _Pool(Actor):
         route: Any,
         options: _spawn.Options,
     ) -> None:
-        cell = self._cell
-        assert isinstance(cell, _PoolCell)
-        self._pool = cell
-        cell._error = None
-        cell._route = route
-        workers = []
-        if cell._draining:  # the pool has failed meanwhile, and its workers have ended
-            size = 0
-            cell._stop_if_drained()
-        for n in range(1, size + 1):
-            worker = self.spawn(
-                cls,
-                *args,
-                name=f"worker-{n}",
-                mailbox=options.mailbox,
-                dispatcher=options.dispatcher,
-                **kwargs,
-            )
-            assert isinstance(worker, Cell)
-            self.watch(worker)
-            workers.append(_Worker(worker))
-        cell._workers = tuple(workers)
+        pool = self._cell
+        if pool._size:  # it restarts
+            return
+
+        def spawn_worker(name: str | None) -> Cell:
+            named = replace(options, name=name)
+            return _spawn.constructed(_spawn.spawn(pool, cls, args, kwargs or None, named))
+
+        pool._route = route
+        pool._spawn_worker = spawn_worker
+        pool._size = size
+        pool._fill()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        if isinstance(message, Terminated):
-            remaining = (w for w in self._pool._workers if w.cell is not message.ref)
-            self._pool._workers = tuple(remaining)
-            if isinstance(message.ref, Cell):
-                self._pool._error = message.ref._failure or self._pool._error
-            self._pool._stop_if_drained()
+        """Ignore the signals about workers. Messages never come here."""
 
-    def restarting(self, error: BaseException, message: Any) -> None:
-        self._pool._error = error
-        self.stopped()
+    def restarted(self, error: BaseException) -> None:
+        """Restart the workers."""
+        self._cell._restart_workers(error)
 
-    def stopped(self) -> None:
-        self._pool._workers = ()
+
+def _check_size(where: str, size: object) -> None:
+    if not isinstance(size, Integral) or int(size) < 1:
+        raise ConfigError(f"{where}(size={size!r}): must be at least 1")
 
 
 def spawn_pool(
@@ -190,11 +406,12 @@ def spawn_pool(
     mailbox: Mailbox | None,
     dispatcher: str,
     supervision: Strategy | None,
-) -> ActorRef[Any]:
+) -> PoolRef[Any]:
     """Make a pool. `ActorSystem.spawn_pool` describes the arguments."""
-    if size < 1:
-        raise ConfigError(f"spawn_pool(size={size}): must be at least 1")
+    _check_size("spawn_pool", size)
     route = make_router(routing, key, system.rng)
     workers = _spawn.Options(mailbox=mailbox, dispatcher=dispatcher)
     pool = _spawn.Options(name=name, supervision=supervision, cell=_PoolCell)
-    return _spawn.spawn(parent, _Pool, (cls, args, kwargs, size, route, workers), None, pool)
+    cell = _spawn.spawn(parent, _Pool, (cls, args, kwargs, size, route, workers), None, pool)
+    assert isinstance(cell, _PoolCell)
+    return cell

@@ -17,9 +17,9 @@ __all__ = ["DeferredReply"]
 class DeferredReply:
     """A handle to reply to one message, once, from `Actor.defer_reply`.
 
-    It may be used from another actor, task or thread. If its actor terminates first, the ask fails
-    with `ActorStopped`. If the message came by `tell`, `send` sends the value to the sender, and
-    `fail` does nothing.
+    It may be used from another actor, task or thread. If its actor terminates or restarts first,
+    the ask fails with `ActorStopped`, and a later reply is dropped. If the message came by `tell`,
+    `send` sends the value to the sender, and `fail` does nothing.
     """
 
     __slots__ = ("_cell", "_envelope", "_used")
@@ -63,9 +63,13 @@ class DeferredReply:
             answer.set_result(value)
 
     def _abandon(self, error: BaseException) -> None:
-        """Reject the ask, as the actor has ended without an answer."""
-        self._used = True
+        """Reject the ask, as the instance has stopped without a reply."""
         reject(self._envelope[2], error)
+
+    def _withdraw(self) -> None:
+        """Leave the ask to a later handler, as its message is back in the stash or the mailbox."""
+        self._used = True
+        self._cell._uncommon().deferred.pop(self, None)
 
     def _answered(self, answer: object) -> None:
         self._cell._uncommon().deferred.pop(self, None)

@@ -55,12 +55,12 @@ def take_snapshot(root: Cell, now: float) -> list[ActorSnapshot]:
 
 
 def _walk(root: Cell) -> Iterator[Cell]:
-    pending = list(reversed((root._children or {}).values()))
+    pending = list(reversed(root._ordered_children()))
     while pending:
         cell = pending.pop()
         yield cell
         if cell._children:
-            pending.extend(reversed(cell._children.values()))
+            pending.extend(reversed(cell._ordered_children()))
 
 
 def _of(cell: Cell, now: float) -> ActorSnapshot:

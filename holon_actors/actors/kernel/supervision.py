@@ -28,6 +28,7 @@ __all__ = [
     "RestForOne",
     "Strategy",
     "allow_restart",
+    "check_shutdown",
     "judge",
 ]
 
@@ -107,6 +108,11 @@ class Strategy:
         """True for a restart budget per child, False for a common one."""
         return False
 
+    @property
+    def restarts_only_the_failed(self) -> bool:
+        """True if a restart concerns no sibling, so that it need not look at them."""
+        return type(self).affected is OneForOne.affected
+
     def affected(self, children: Sequence[C], failed: C) -> Sequence[C]:
         """Return the children that restart with `failed`. `children` is in start order."""
         raise NotImplementedError
@@ -152,6 +158,7 @@ class FailureDecision:
     directive: Directive
     delay_s: float = 0.0
     past: tuple[float, ...] = ()
+    is_over_limit: bool = False  # it escalates because there were too many restarts
 
 
 def allow_restart(
@@ -190,6 +197,12 @@ def judge(
         error.add_note(
             f"supervision: more than {strategy.max_restarts} restarts within {strategy.window:g} s"
         )
-        return FailureDecision(Directive.ESCALATE, past=recent)
+        return FailureDecision(Directive.ESCALATE, past=recent, is_over_limit=True)
     delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0
     return FailureDecision(Directive.RESTART, delay_s, recent)
+
+
+def check_shutdown(where: str, seconds: object) -> None:
+    """Raise `ConfigError` unless this is a time that an actor may take to stop."""
+    if not isinstance(seconds, int | float) or not seconds >= 0:
+        raise ConfigError(f"{where}(shutdown={seconds!r}): must be at least 0 seconds")

@@ -8,16 +8,24 @@ budget.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Literal, TypeAlias
 
 from holon_actors.actors.errors import ActorStopped, RestartsExhausted
-from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._ordering import is_ready
+from holon_actors.actors.kernel._rare import START_TIMEOUT_S
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
-from holon_actors.actors.kernel.supervision import OneForOne, Strategy, allow_restart
+from holon_actors.actors.kernel.supervision import (
+    OneForOne,
+    Strategy,
+    allow_restart,
+    check_shutdown,
+)
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
@@ -32,8 +40,9 @@ class Child:
     """The specification of a child of a `Supervisor`.
 
     `restart` sets when the child is restarted: "permanent" whenever it terminates, "transient" only
-    after a failure, "temporary" never. `shutdown` is the time in seconds that the child has to stop
-    before it is killed. The other arguments are those of `ActorSystem.spawn`.
+    after a failure, "temporary" never. `shutdown` is the time in seconds that the child has to
+    stop, also for a restart, before its code is cancelled. The other arguments are those of
+    `ActorSystem.spawn`.
     """
 
     cls: type[Actor]
@@ -62,8 +71,7 @@ class Child:
             raise ConfigError(
                 f'Child(restart={restart!r}): must be "permanent", "transient" or "temporary"'
             )
-        if shutdown < 0:
-            raise ConfigError(f"Child(shutdown={shutdown}): must be at least 0 seconds")
+        check_shutdown("Child", shutdown)
         values = {
             "cls": cls,
             "args": args,
@@ -83,65 +91,80 @@ class Supervisor(Actor):
     """An actor that keeps its children running.
 
     Use it as `system.spawn(Supervisor, children=[Child(...)], strategy=OneForAll())`.
+
+    A child is constructed when the previous one is ready: when its `started` hook has returned, and
+    for a `Supervisor` when its children are ready. Messages to a child wait in its mailbox until
+    then. If a child is not ready after `start_timeout` seconds, a warning is logged, and the next
+    one starts.
     """
 
-    _stops_children_in_order = True
+    _orders_children = True
 
     def __init__(
-        self, children: list[Child] | tuple[Child, ...] = (), strategy: Strategy | None = None
+        self,
+        children: list[Child] | tuple[Child, ...] = (),
+        strategy: Strategy | None = None,
+        start_timeout: float = START_TIMEOUT_S,
     ) -> None:
+        if not start_timeout >= 0:
+            raise ConfigError(
+                f"Supervisor(start_timeout={start_timeout}): must be at least 0 seconds"
+            )
         self._strategy = strategy or OneForOne()
         self._cell._policy = self._strategy
+        self._cell._uncommon().start_timeout_s = start_timeout
         self._specs = tuple(children)
-        self._running: dict[int, ActorRef[Any]] = {}  # by index in `_specs`
+        self._running: dict[ActorRef[Any], int] = {}  # with the index in `_specs`
         self._past: dict[int | None, tuple[float, ...]] = {}
 
     def started(self) -> None:
+        last_started: Cell | None = None
+        deferred: list[Cell] = []
         for index in range(len(self._specs)):
-            self._start(index)
+            if deferred or (last_started is not None and not is_ready(last_started)):
+                deferred.append(self._start(index, is_deferred=True))
+            else:
+                last_started = self._start(index, is_deferred=False)
+        if deferred:
+            self.system._on_loop(partial(_lifecycle.restart, deferred, after=last_started))
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        match message:
-            case Terminated(ref=ref, reason=reason):
-                for index, running in self._running.items():
-                    if running == ref:
-                        self._ended(index, ref, reason)
-                        return
-            case _:
-                self.unhandled(message)
+        if not isinstance(message, Terminated):
+            self.unhandled(message)
+        elif (index := self._running.pop(message.ref, None)) is not None:
+            self._ended(index, message.ref, message.reason)
 
-    def _start(self, index: int) -> None:
+    def _start(self, index: int, *, is_deferred: bool) -> Cell:
         spec = self._specs[index]
-        ref = self.spawn(
-            spec.cls,
-            *spec.args,
-            name=spec.name,
-            dispatcher=spec.dispatcher,
-            mailbox=spec.mailbox,
-            supervision=spec.supervision,
-            **spec.kwargs,
-        )
+        if is_deferred:
+            options = _spawn.Options(
+                spec.name, spec.mailbox, spec.dispatcher, spec.supervision, is_deferred=True
+            )
+            arguments = (self._cell, spec.cls, spec.args, spec.kwargs or None, options)
+            ref: ActorRef[Any] = self.system._from_loop(_spawn.spawn, *arguments)
+        else:
+            ref = self.spawn(
+                spec.cls,
+                *spec.args,
+                name=spec.name,
+                dispatcher=spec.dispatcher,
+                mailbox=spec.mailbox,
+                supervision=spec.supervision,
+                **spec.kwargs,
+            )
         assert isinstance(ref, Cell)
         rare = ref._uncommon()
         rare.shutdown_s = spec.shutdown
         rare.temporary = spec.restart == "temporary"
-        self._running[index] = ref
-        self._keep_order()
+        rare.position = index
+        self._running[ref] = index
         self.watch(ref)
-
-    def _keep_order(self) -> None:
-        """Keep the children in the order of their specifications, whenever they were started."""
-        place = {ref: index for index, ref in self._running.items()}
-        children = self._cell._children or {}
-        # Children that a subclass has spawned in addition come last.
-        ordered = sorted(children.items(), key=lambda item: place.get(item[1], len(self._specs)))
-        self._cell._children = dict(ordered)
+        return ref
 
     def _ended(self, index: int, ref: ActorRef[Any], reason: str) -> None:
         """Start a permanent child again that has ended, unless the strategy has ended it for a
         failure.
         """
-        del self._running[index]
         if self._specs[index].restart != "permanent" or reason == FAILED:
             return
         strategy = self._strategy
@@ -154,12 +177,13 @@ class Supervisor(Actor):
         )
         if not allowed:
             raise RestartsExhausted(ref.path, strategy.max_restarts, strategy.window, None)
-        for other in strategy.affected(sorted({*self._running, index}), index):
-            if other != index:
-                self._restart(other, ActorStopped(ref.address, reason))
-        self._start(index)
+        if strategy.restarts_only_the_failed:
+            self._start(index, is_deferred=False)
+            return
+        new = self._start(index, is_deferred=True)
+        self.system._on_loop(self._restart_group, new, ActorStopped(ref.address, reason))
 
-    def _restart(self, index: int, error: ActorStopped) -> None:
-        cell = self._running[index]
-        assert isinstance(cell, Cell)
-        _lifecycle.restart_beside(cell, error)
+    def _restart_group(self, new: Cell, error: ActorStopped) -> None:
+        listed = [child for child in self._cell._ordered_children() if child in self._running]
+        if new.is_alive:
+            _lifecycle.restart_group(listed, new, error)

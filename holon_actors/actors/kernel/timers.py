@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holon_actors.actors.kernel._gate import ELSEWHERE
+from holon_actors.actors.kernel.envelopes import OwnSource
 from holon_actors.actors.kernel.signals import ReceiveTimeout
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = ["Cancellable", "OneShot", "ReceiveTimer", "Timer"]
+__all__ = ["Cancellable", "ReceiveTimer", "Timer"]
 
 
 class Cancellable(Protocol):
@@ -21,47 +21,25 @@ class Cancellable(Protocol):
     def cancel(self) -> None: ...
 
 
-class OneShot:
-    """Calls a function once, after `delay_s` seconds. It is listed in `active` until then."""
-
-    __slots__ = ("_active", "_callback", "_delay_s", "_handle", "_loop")
-
-    def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        delay_s: float,
-        callback: Callable[[], None],
-        active: dict[Cancellable, None],
-    ) -> None:
-        self._loop = loop
-        self._delay_s = delay_s
-        self._callback = callback
-        self._active = active
-        self._handle: asyncio.TimerHandle | None = None
-
-    def start(self) -> None:
-        self._active[self] = None
-        self._handle = self._loop.call_later(self._delay_s, self._fire)
-
-    def _fire(self) -> None:
-        self._active.pop(self, None)
-        self._callback()
-
-    def cancel(self) -> None:
-        self._active.pop(self, None)
-        if self._handle is not None:
-            self._handle.cancel()
-
-
 class Timer:
     """Sends an actor a message after a delay, once or every `every` seconds. Returned by
     `Actor.schedule`.
 
     After `cancel`, a message that is already in the mailbox is still handled. A periodic timer does
-    not drift. If it is late by a whole interval or more, the missed messages are skipped.
+    not drift. It skips a message while its previous one is unread, and those that it has missed by
+    a whole interval or more. A full mailbox accepts the message of a timer.
     """
 
-    __slots__ = ("_active", "_cell", "_due", "_every_s", "_handle", "_message", "cancelled")
+    __slots__ = (
+        "_active",
+        "_cell",
+        "_due",
+        "_every_s",
+        "_handle",
+        "_message",
+        "_source",
+        "cancelled",
+    )
 
     def __init__(self, cell: Cell, message: Any, every_s: float | None) -> None:
         self._cell = cell
@@ -70,10 +48,12 @@ class Timer:
         self._due = 0.0
         self._handle: asyncio.TimerHandle | None = None
         self._active = cell._uncommon().timers
+        self._source = OwnSource(cell._uncommon().generation)
         self.cancelled = False
 
     def _start(self, delay_s: float) -> None:
-        if self.cancelled or not self._cell.is_alive:
+        is_replaced = self._source.generation != self._cell._uncommon().generation
+        if self.cancelled or is_replaced or not self._cell.is_alive:
             return
         self._active[self] = None
         self._due = self._cell.system.loop.time() + delay_s
@@ -89,7 +69,7 @@ class Timer:
             missed = max(0, (now - self._due) // self._every_s)
             self._due += (missed + 1) * self._every_s
             self._handle = self._cell.system.loop.call_at(self._due, self._fire)
-        self._cell.tell(self._message, self._cell)
+        self._cell._post_own(self._message, self._source, repeats=self._every_s is not None)
 
     def cancel(self) -> None:
         """Cancel the timer. Does nothing if it has been cancelled, or was a single message and has

@@ -14,12 +14,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from holon_transports import Buffer
+from holon_transports import Buffer, CodecError
 
-from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._reject import reject
-from holon_actors.actors.kernel.reasons import FAILED, STOPPED
+from holon_actors.actors.kernel.envelopes import OwnSource
+from holon_actors.actors.kernel.reasons import CODEC, STOPPED
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.error_codec import packed_error, unpacked_error
@@ -73,6 +73,8 @@ class ActorProcess:
         # Resolved when the present message is handled.
         self._handling: asyncio.Future[bool] | None = None
         self._number = 0
+        self._generation = cell._uncommon().generation
+        self._timers: dict[int, OwnSource] = {}  # the periodic ones, by their number
         self._span: TraceContext | None = None  # of the present message
         self._memory_kills = OomKills()
         self._log_levels = LevelWatch()
@@ -81,11 +83,13 @@ class ActorProcess:
         make = system._context.copy().run
         self._pipe: Pipe = make(self._make_pipe, ours)
         self.rpc = RpcConnection(system, system.ref, self._pipe)
+        self.rpc.served_cell = cell
         self._calls = SystemCalls(self.rpc)
         self.rpc.handlers.update(
             {
                 _protocol.READY: self._on_ready,
                 _protocol.DONE: self._on_done,
+                _protocol.OWN: self._on_own,
                 _protocol.STASH: self._on_stash,
                 _protocol.UNSTASH: self._on_unstash,
                 _protocol.FAILED: self._on_failed,
@@ -152,6 +156,12 @@ class ActorProcess:
             raise
         finally:
             self._handling = self._span = None
+
+    def withdraw_ask(self, number: int) -> None:
+        """Expect no reply from this process to a message that will be handled again."""
+        pending: Any = self.rpc.requests.pop(number, None)
+        if pending is not None:
+            pending.withdraw()
 
     def resume(self) -> None:
         """Resume the actor as it is, after a failure."""
@@ -252,7 +262,7 @@ class ActorProcess:
         self._calls.close()
         expected = bool(self._exit_errors) or self._killed
         cell = self._cell
-        stopped = ActorStopped(cell.address, cell._reason or FAILED, cell._failure)
+        stopped = cell._restarted_error() if cell._reason is None else cell._ended_error()
         self.rpc.end(stopped if expected else error)
         if not expected and self._end_awaited:
             self._exit_errors.append(error)
@@ -320,7 +330,20 @@ class ActorProcess:
 
     def _on_stash(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         if self._handling is not None and not self._handling.done() and item[1] == self._number:
+            self.withdraw_ask(self._number)
             self._cell.put_aside()
+
+    def _on_own(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        try:
+            message = self.rpc.value(item, buffers)
+        except CodecError as error:
+            self._system.dead_letter(error, self._cell, self._cell, CODEC)
+            return
+        source = OwnSource(self._generation)
+        if number := item[1]:
+            self._timers = {key: each for key, each in self._timers.items() if each.is_queued}
+            source = self._timers.setdefault(number, source)
+        self._cell._post_own(message, source)
 
     def _on_unstash(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._cell._unstash()

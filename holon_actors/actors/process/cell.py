@@ -11,7 +11,7 @@ from contextvars import copy_context
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._enqueue import refuse, spill
 from holon_actors.actors.kernel._gate import BUSY
@@ -44,7 +44,7 @@ def _proxy_named(name: str) -> type[ProcessProxy]:
 class ProcessCell(Cell):
     """The cell of an actor that lives in a process of its own."""
 
-    __slots__ = ("_kind", "_module", "_starts", "_variables", "child", "spawn_spec")
+    __slots__ = ("_kind", "_module", "_shutdown_s", "_starts", "_variables", "child", "spawn_spec")
 
     def __init__(
         self,
@@ -65,6 +65,7 @@ class ProcessCell(Cell):
         self.child: ActorProcess | None = None
         self._kind = cls.__name__
         self._module = cls.__module__
+        self._shutdown_s = cls._shutdown_s
         self._starts = 0
         super().__init__(system, parent, name, _proxy_named(self._kind), (), None, mailbox, policy)
 
@@ -109,6 +110,15 @@ class ProcessCell(Cell):
         child = self.child
         return None if child is None or child.rpc.over else child.rpc
 
+    def _is_above(self, ref: ActorRef[Any]) -> bool:
+        return isinstance(ref, ProcessRef) and ref.path.startswith(f"{self.path}/")
+
+    def _shutdown_of_class(self) -> float | None:
+        return self._shutdown_s
+
+    def _is_internal(self) -> bool:
+        return self._module.startswith("holon_actors.")
+
     def put_back(self, envelope: Envelope) -> None:
         """Put the message that is being handled back at the head of the mailbox."""
         with self._dispatcher.lock:
@@ -130,7 +140,7 @@ class ProcessCell(Cell):
     def fail_aside(self, error: BaseException) -> None:
         """Fail the actor with an error that the present message, if any, has not caused."""
         if self._gate & BUSY:
-            _lifecycle._due(self, partial(_lifecycle.fail, self, error))
+            _steps.due(self, partial(_lifecycle.fail, self, error))
         else:
             _lifecycle.fail(self, error)
             self._reschedule()

@@ -25,6 +25,9 @@ _CALLS: Final = frozenset(
     {
         "spawn",
         "spawn_pool",
+        "_pool_removal",
+        "_pool_size",
+        "_resize_pool",
         "spawn_remote",
         "lookup",
         "snapshot",

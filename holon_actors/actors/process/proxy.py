@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from holon_transports import CodecError
 
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.envelopes import is_own_message
 from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.kernel.reasons import CODEC, KILLED
 from holon_actors.actors.kernel.ref import ActorRef
@@ -40,7 +41,11 @@ class _PendingAsk:
         self._reply = reply
 
     def done(self) -> bool:
-        return self._reply._used
+        return self._reply._used or self._reply._envelope[2].done()
+
+    def withdraw(self) -> None:
+        """Leave the ask to the handler that gets its message next."""
+        self._reply._withdraw()
 
     def set_result(self, value: Any) -> None:
         self._reply.send(value)
@@ -91,8 +96,8 @@ class ProcessProxy(Actor):
             cell._uncommon().watching[message.ref] = None
             cell._signal_now(message, sender)
         else:
-            child.rpc.requests.pop(number, None)
-            cell.put_back(envelope)
+            child.withdraw_ask(number)
+            cell.put_back(cell._current if is_own_message(cell._current) else envelope)
 
     def _send_message(
         self, child: ActorProcess, number: int, message: Any, sender: ActorRef[Any] | None

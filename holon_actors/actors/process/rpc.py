@@ -20,6 +20,9 @@ from holon_transports import Buffer, CodecError
 from holon_transports.codec import Decoder, Encoder, Limits
 
 from holon_actors.actors.errors import MailboxFull
+from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._gate import WAITING
+from holon_actors.actors.kernel._ordering import note_request
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
@@ -30,7 +33,6 @@ from holon_actors.actors.process.watches import ProcessWatches
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.process.pipe import Pipe
     from holon_actors.actors.system import ActorSystem
     from holon_actors.interprocess.log_records import LogSender
@@ -67,6 +69,7 @@ class RpcConnection:
         self.pipe = pipe
         self.over = False
         self.actor_cell: Cell | None = None  # the process actor, at the end where it lives
+        self.served_cell: Cell | None = None  # in the parent process: that of the process actor
         self.current_ask: int | None = None  # the ask that the process actor is handling
         self.requests: dict[int, PendingReply] = {}
         self.watches = ProcessWatches(self)
@@ -212,7 +215,14 @@ class RpcConnection:
             self.fail(number, error)
             return
         limit = math.inf if limit_s is None else limit_s
-        self.serve(number, ref.ask(message, limit, sender=sender))
+        self.serve(number, self._asked(ref, message, limit, sender))
+
+    async def _asked(
+        self, ref: ActorRef[Any], message: Any, limit_s: float, sender: ActorRef[Any] | None
+    ) -> Any:
+        if isinstance(ref, Cell) and ref._gate & WAITING:
+            note_request(ref, sender or self.served_cell)
+        return await ref.ask(message, limit_s, sender=sender)
 
     def _send(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, source, number, _, _ = item

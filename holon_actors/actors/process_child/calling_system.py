@@ -9,6 +9,7 @@ from typing import Any
 from holon_actors.actors._shutdown import ShutdownReport
 from holon_actors.actors.kernel import _spawn
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.pools import PoolRef
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics
 from holon_actors.actors.process.call_codec import packed_arguments
@@ -74,10 +75,12 @@ class CallingSystem(ActorSystem):
         spawned: ActorRef[Any] = self.call("spawn", cls, *args, **options)
         return spawned
 
-    def spawn_pool(self, cls: type[Actor], *args: Any, **options: Any) -> ActorRef[Any]:
+    def spawn_pool(self, cls: type[Actor], *args: Any, **options: Any) -> PoolRef[Any]:
         _spawn.check_class(cls)
-        pool: ActorRef[Any] = self.call("spawn_pool", cls, *args, **options)
-        return pool
+        return self._as_pool(self.call("spawn_pool", cls, *args, **options))
+
+    def _as_pool(self, ref: ActorRef[Any]) -> PoolRef[Any]:
+        raise NotImplementedError
 
     async def spawn_remote(
         self, endpoint: str, cls: type[Actor], *args: Any, **options: Any

@@ -20,7 +20,7 @@ from typing import Any
 
 from holon_transports import Buffer, CodecError
 
-from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._current_system import enter_system
 from holon_actors.actors.kernel._gate import BUSY, SIGNALS
 from holon_actors.actors.kernel._state import State
@@ -170,7 +170,7 @@ class _ActorRunner:
         system._live += 1
         self._cell = system.actor_cell = self.rpc.actor_cell = cell
         cell._become(State.STARTING)
-        _lifecycle.build(cell)
+        _steps.build(cell)
 
     def _on_start(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         packed = self.rpc.value(item, buffers)
@@ -179,7 +179,7 @@ class _ActorRunner:
             self._leave(self._until_flushed())
             return
         cause = None if packed is None else unpacked_error(packed)
-        _lifecycle._run(self._cell, self._started(cause))
+        _steps.run_step(self._cell, self._started(cause))
 
     async def _until_flushed(self) -> None:
         self._send_gone(None)
@@ -189,7 +189,7 @@ class _ActorRunner:
         actor = cell._actor
         assert actor is not None
         hook = actor.started if cause is None else partial(actor.restarted, cause)
-        error = await _lifecycle._run_hook(cell, hook)
+        error = await _steps.run_hook(cell, hook)
         if error is not None:
             _lifecycle.fail(cell, error)
         else:
@@ -314,7 +314,7 @@ class _ActorRunner:
     def _on_resume(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._reported = None
         if self._cell._state is State.FAILED:
-            _lifecycle._resume(self._cell)
+            _lifecycle.resume(self._cell)
 
     # --- the end ---
 
@@ -330,9 +330,9 @@ class _ActorRunner:
         again = None
         if cell._actor is not None:
             hook = cell._actor.restarting
-            again = await _lifecycle._run_hook(cell, hook, error, message)
+            again = await _steps.run_hook(cell, hook, error, message)
         leave_instance(cell)
-        await _lifecycle._stop_children(cell)
+        await _lifecycle.stop_children(cell)
         self._send_gone(again)
 
     def _on_finish(self, item: list[Any], buffers: Sequence[Buffer]) -> None:

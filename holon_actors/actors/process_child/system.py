@@ -9,23 +9,28 @@ its failures.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from concurrent.futures import Future
 from contextvars import Context
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
+from holon_transports import CodecError
+
 from holon_actors.actors._platform import RealPlatform
 from holon_actors.actors.errors import ActorNotFound
-from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel import _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._log import KernelLog
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.envelopes import OwnSource
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.mailbox import Unbounded
+from holon_actors.actors.kernel.pools import PoolRef
+from holon_actors.actors.kernel.reasons import CODEC
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.supervision import Strategy
@@ -133,6 +138,10 @@ class ChildSystem(CallingSystem):
         self._below = f"{address.path}/"
         self._uid = self._uid_base = uid_base
 
+    def _as_pool(self, ref: ActorRef[Any]) -> PoolRef[Any]:
+        assert isinstance(ref, ParentRef)
+        return _ParentPool(self, ref.address, ref._find_rpc)
+
     def parent_rpc(self) -> RpcConnection:
         """Return the connection to the parent process, which leads to all other actors."""
         return self.connection.rpc
@@ -196,7 +205,7 @@ class ChildSystem(CallingSystem):
         # Named by its whole path, so that the paths of the actors below it are correct.
         path = self._parent_address.path[1:]
         root = ParentCell(self, None, path, Actor, (), None, Unbounded(), self._policy)
-        _lifecycle.build(root)
+        _steps.build(root)
         return root
 
 
@@ -215,6 +224,32 @@ class ParentRef(ProcessRef):
         assert isinstance(system, ChildSystem)
         limit = system.ask_timeout if timeout is None else timeout
         return system.connection.calls.ask(self, message, sender, limit)
+
+
+class _ParentPool(ParentRef, PoolRef[Any]):
+    """A pool that the actor of this process has spawned, in the parent process."""
+
+    __slots__ = ()
+    system: CallingSystem
+
+    @property
+    def size(self) -> int:
+        size: int = self.system.call("_pool_size", self)
+        return size
+
+    def resize(self, size: int) -> Awaitable[None]:
+        self.system.call("_resize_pool", self, size)
+        return _PoolRemoval(self)
+
+
+class _PoolRemoval:
+    """The result of `resize`, which need not be awaited."""
+
+    def __init__(self, pool: _ParentPool) -> None:
+        self._pool = pool
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield from self._pool.system.call_async("_pool_removal", self._pool).__await__()
 
 
 class _ForwardingCell(Cell):
@@ -305,6 +340,19 @@ class ChildCell(_ForwardingCell):
             self.connection.rpc.send_item(header)
         else:
             super()._signal(signal, sender)
+
+    def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
+        # The mailbox is in the parent process.
+        if source.generation == self._uncommon().generation:
+            try:
+                self.connection.rpc.send_item(
+                    (_protocol.OWN, id(source) if repeats else 0), message
+                )
+            except CodecError:
+                self.system.dead_letter(message, self, self, CODEC)
+
+    def _shutdown_of_class(self) -> float | None:
+        return math.inf  # the parent process has the time limit
 
     def _unstash(self) -> None:
         self.connection.unstash()

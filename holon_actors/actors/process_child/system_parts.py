@@ -94,5 +94,4 @@ class ChildEvents(Events):
         self._child.loop.call_soon_threadsafe(self._renew)
 
     def _renew(self) -> None:
-        wanted = dict.fromkeys(cls for each in self._subscriptions for cls in each.types)
-        self._child.subscribe_to(tuple(wanted))
+        self._child.subscribe_to(tuple(self._subscriptions))

@@ -19,6 +19,7 @@ from holon_actors.actors.kernel._enqueue import take_first
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._handling import conclude, failed
 from holon_actors.actors.kernel._tasks import BeginsFirst
+from holon_actors.actors.kernel.envelopes import is_own_message, opened
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._loop.handles import TurnGiver
 from holon_actors.testing._loop.life import NODE
@@ -117,7 +118,7 @@ class SimDispatcher(Dispatcher, TurnGiver):
             if cell._gate:
                 cell.gated_turn()
             else:
-                self._handle_one(cell)
+                cell._next_context().run(self._handle_one, cell)
         finally:
             self.current = recorder.current = None
             if not cell._gate & BUSY:
@@ -134,6 +135,11 @@ class SimDispatcher(Dispatcher, TurnGiver):
                 cell.after_batch()
                 return
         cell._current = item
+        if is_own_message(item):
+            if not cell._take_own(item):
+                cell.after_batch()
+                return
+            item = opened(item)
         cell._processed += 1
         recorder = self._recorder
         try:
@@ -199,9 +205,12 @@ class SimHandlerTasks:
         self._loop = loop
         self._context = context
 
-    def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def start(
+        self, work: Coroutine[Any, Any, None], context: Context | None = None
+    ) -> asyncio.Task[None]:
         """Return a new task that runs `work`."""
-        return self._loop.create_task(BeginsFirst(work), context=self._context.copy())
+        context = self._context.copy() if context is None else context
+        return self._loop.create_task(BeginsFirst(work), context=context)
 
     async def close(self) -> None:
         """Do nothing, as no tasks are kept."""

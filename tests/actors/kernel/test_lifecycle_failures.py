@@ -339,12 +339,12 @@ async def test_a_busy_sibling_finishes_its_message_before_it_restarts() -> None:
         ask = asyncio.ensure_future(busy.ask("hold"))
         await holds.wait()
         failing.tell(Boom())
-        await restarts.wait()
-        assert [e.ref for e in restarts] == [failing]
+        await turns_until(lambda: system.statistics().failures)
+        assert list(restarts) == []
         release.set()
         assert await ask == "hold"
         await restarts.wait(2)
-        assert restarts[1].ref == busy
+        assert [e.ref for e in restarts] == [busy, failing]
         assert await busy.ask("m") == "m"
 
 

@@ -148,8 +148,8 @@ async def test_a_deferred_answer_dies_with_its_actor(system: ActorSystem, end: s
     getattr(ref, end)()
     with pytest.raises(ActorStopped):
         await ask
-    with pytest.raises(AlreadyReplied):
-        handles[0].send("too late")
+    handles[0].send("too late")  # its holder cannot know, and must not fail for it
+    assert system.statistics().late_answers == 1
 
 
 async def test_a_deferred_answer_to_an_asker_who_left_is_late(system: ActorSystem) -> None:

@@ -140,7 +140,7 @@ async def test_after_a_long_wait_a_new_message_is_young() -> None:
 
 @virtual
 async def test_states_are_named() -> None:
-    class Slow(Actor):
+    class Slow(Actor, shutdown=60):
         async def started(self) -> None:
             await asyncio.sleep(10)
 
@@ -158,7 +158,7 @@ async def test_states_are_named() -> None:
                 raise message
             return message
 
-    supervision = OneForOne(backoff=Backoff(10.0, 1.0, 10.0, 0.0))
+    supervision = OneForOne(backoff=Backoff(20.0, 1.0, 20.0, 0.0))
     async with ActorSystem("test", supervision=supervision) as system:
         ref = system.spawn(Slow, name="ada")
         states = []
@@ -175,7 +175,7 @@ async def test_states_are_named() -> None:
         ref.stop()
         await asyncio.sleep(5)
         states.append(of(system, "/user/ada").state)
-        assert states == ["starting", "running", "failed", "restarting", "stopping"]
+        assert states == ["starting", "running", "restarting", "failed", "stopping"]
 
 
 async def test_a_snapshot_from_inside_a_sync_handler_shows_its_message(system: ActorSystem) -> None:

@@ -1,0 +1,210 @@
+"""The order of starts and restarts: children stop from the last to the first, and then start from
+the first to the last, each when the previous one is ready.
+
+An `OrderedRestart` owns an actor until it starts the new instance (`rare.restart`). A later one
+takes the actor over in whatever phase it is, and the earlier one then skips it. The first start of
+a `Supervisor`'s children is a restart of actors that have no instance yet.
+
+Actors that wait for each other could block this order until a time limit. `note_request` and
+`waits_in_vain` recognize the usual cases at once.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel._cell_base import CellBase
+from holon_actors.actors.kernel._gate import BUSY, WAITING
+from holon_actors.actors.kernel._rare import Phase
+from holon_actors.actors.kernel._running import running_cell
+from holon_actors.actors.kernel._state import State
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel._cell import Cell
+
+__all__ = ["OrderedRestart", "is_ready", "note_request", "waits_in_vain"]
+
+
+class OrderedRestart:
+    """Replaces the instances of some siblings. `retire` and `start` begin to do that for one."""
+
+    def __init__(
+        self,
+        cells: Sequence[Cell],
+        delay_s: float,
+        *,
+        retire: Callable[[Cell], None],
+        start: Callable[[Cell], None],
+    ) -> None:
+        system = cells[0].system
+        self._cells = cells
+        self._loop = system.loop
+        self._start_at = self._loop.time() + delay_s if delay_s > 0 else None
+        self._retire = retire
+        self._start = start
+        self._take_over()
+
+    def _take_over(self) -> None:
+        """Own the actors, and let them take no further message. Those before a busy one continue,
+        as its handler may need them.
+        """
+        may_pause = True
+        for cell in reversed(self._cells):
+            rare = cell._uncommon()
+            rare.restart = self
+            rare.notify_observers()
+            if may_pause or cell._state is not State.RUNNING:
+                cell._gate |= WAITING
+            may_pause = may_pause and not cell._gate & BUSY
+
+    def _owns(self, cell: Cell) -> bool:
+        return cell._uncommon().restart is self and cell._state is not State.STOPPED
+
+    def _has_old_instance(self, cell: Cell) -> bool:
+        return self._owns(cell) and cell._uncommon().phase is not Phase.RETIRED
+
+    async def run(self, first: Cell | None = None) -> None:
+        """Do the restart. With `first`, no actor starts before that one is ready."""
+        for cell in reversed(self._cells):
+            if self._has_old_instance(cell):
+                self._retire(cell)
+                await self._wait_while(cell, self._has_old_instance)
+        if self._start_at is not None:
+            for cell in self._cells:
+                if not await self._wait_while(cell, self._owns, self._start_at):
+                    break
+        previous = first
+        for cell in self._cells:
+            if previous is not None and self._owns(cell):
+                await self._wait_until_ready(previous, cell)
+            if self._owns(cell) and _may_start(cell):
+                self._start(cell)
+            if cell.is_alive:
+                previous = cell
+
+    async def _wait_until_ready(self, cell: Cell, following: Cell) -> None:
+        """Wait for an actor, and for the children of a `Supervisor`, each for a limited time."""
+        assert cell._parent is not None
+        timeout_s = cell._parent._uncommon().start_timeout_s
+        is_awaited = partial(self._delays, following)
+        if not await self._wait_while(cell, is_awaited, self._loop.time() + timeout_s):
+            cell.system._log.start_overdue(cell, f"is not ready after {timeout_s:g} s")
+            cell._uncommon().is_start_overdue = True
+        if cell._cls._orders_children:
+            for child in cell._ordered_children():
+                await self._wait_until_ready(child, following)
+
+    def _delays(self, following: Cell, cell: Cell) -> bool:
+        is_starting = cell.is_alive and not _is_running(cell)
+        return is_starting and not cell._uncommon().is_start_overdue and self._owns(following)
+
+    async def _wait_while(
+        self, cell: Cell, holds: Callable[[Cell], bool], deadline: float = math.inf
+    ) -> bool:
+        """Wait until a condition about an actor no longer holds. Returns False at the deadline."""
+        rare = cell._uncommon()
+        is_late = False
+
+        def expire() -> None:
+            nonlocal is_late
+            is_late = True
+            rare.notify_observers()
+
+        if not holds(cell):
+            return True
+        timer = None if deadline == math.inf else self._loop.call_at(deadline, expire)
+        try:
+            while holds(cell) and not is_late:
+                changed = self._loop.create_future()
+                rare.observers += (changed,)
+                await changed
+        finally:
+            if timer is not None:
+                timer.cancel()
+        return not holds(cell)
+
+
+def _may_start(cell: Cell) -> bool:
+    """Return False for an actor that stops, or that an ancestor is about to stop."""
+    return not any(each._reason or each._uncommon().stops_children for each in _line(cell))
+
+
+def _is_running(cell: Cell) -> bool:
+    return cell._state is State.RUNNING and cell._uncommon().restart is None
+
+
+def is_ready(cell: Cell) -> bool:
+    """Return whether an actor has started, and for a `Supervisor` also its children."""
+    children = (cell._children or {}).values() if cell._cls._orders_children else ()
+    return _is_running(cell) and all(map(is_ready, children))
+
+
+def _line(cell: Cell) -> Iterator[Cell]:
+    """Yield an actor and its ancestors."""
+    ancestor: Cell | None = cell
+    while ancestor is not None:
+        yield ancestor
+        ancestor = ancestor._parent
+
+
+def _restarts_with(cell: Cell, target: Cell) -> bool:
+    """Return whether the restart of `target` also replaces or stops `cell`."""
+    restart = None if target._rare is None else target._rare.restart
+    return restart is not None and any(
+        each._rare is not None and each._rare.restart is restart for each in _line(cell)
+    )
+
+
+def waits_in_vain(cell: Cell) -> bool:
+    """Return whether the handler of an actor that is to stop waits in `ask` or `send` for an actor
+    that continues only afterwards.
+    """
+    target = cell._awaited
+    if target is None or not _restarts_with(cell, target):
+        return False
+    return target._state is not State.RUNNING
+
+
+def note_request(target: Cell, sender: Any) -> None:
+    """Note that somebody is about to wait in `ask` or `send` for an actor that is WAITING. Raises
+    `ActorStopped` if that actor continues only after the caller has stopped.
+    """
+    caller: Any = running_cell(target.system) or sender
+    if not isinstance(caller, CellBase) or caller is target:
+        return
+    _note_request_of(caller, target)  # type: ignore[arg-type]  # every `CellBase` is a `Cell`
+
+
+def _note_request_of(caller: Cell, target: Cell) -> None:
+    is_ending = caller._reason is not None or caller._uncommon().phase is Phase.RETIRING
+    if _restarts_with(caller, target):
+        if target._state is State.RUNNING:  # the old instance serves until its turn
+            target.system._on_loop(_continue, target)
+        elif is_ending:
+            raise target._restarted_error()
+    elif not is_ending and target._uncommon().phase is Phase.RETIRED:
+        target.system._on_loop(_stop_waiting_for, caller, target)
+
+
+def _continue(cell: Cell) -> None:
+    if cell._uncommon().phase is Phase.ACTIVE:
+        cell._gate &= ~WAITING
+        cell._reschedule()
+
+
+def _stop_waiting_for(caller: Cell, target: Cell) -> None:
+    """Let `target` start, if it waits until `caller` or an ancestor of that is ready."""
+    parent = target._parent
+    if parent is None or not parent._is_above(caller):
+        return
+    for cell in _line(caller):
+        if cell is parent:
+            return
+        rare = cell._uncommon()
+        if cell._state in (State.STARTING, State.RESTARTING) and not rare.is_start_overdue:
+            cell.system._log.start_overdue(cell, f"waits for {target.path} while it starts")
+            rare.is_start_overdue = True
+            rare.notify_observers()
