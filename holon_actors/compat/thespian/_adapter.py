@@ -61,7 +61,11 @@ class Adapter(actors.Actor):
         self._begun: asyncio.Future[None] | None = None  # for the caller of `wait_begun`
         # The living children, and whether each is an adapter.
         self._living_children: dict[ActorRef[Any], bool] = {}
-        self._leaving = False  # the instance has been told to exit
+        # An instance in a process gets to the request only after the messages before it, so
+        # these three become true one after the other.
+        self._exit_requested = False  # the instance gets no more messages of the program
+        self._exiting = False  # it has got to the request, and gets no more children
+        self._exited = False  # it has handled the request
         self._reported = False  # the parent has been told of the exit
         if begin:
             self.begin()
@@ -125,7 +129,7 @@ class Adapter(actors.Actor):
             if known or sender != message.childAddress:
                 self._hand_over(message, sender)
             self._stop_if_alone()
-        elif self._leaving:
+        elif self._exit_requested:
             self.system.dead_letter(message, sender, self.ref, STOPPED)
         else:
             self._hand_over(message, self._asker() or sender)
@@ -147,7 +151,7 @@ class Adapter(actors.Actor):
         if isinstance(message, WakeupMessage) and self.alarms:
             self.alarms.remove(min(self.alarms))
         exits = isinstance(message, ActorExitRequest)
-        self._leaving = self._leaving or exits
+        self._exit_requested = self._exit_requested or exits
         try:
             if self._process is not None:
                 parcel = Parcel(packed(source, self._new_names()), packed(message))
@@ -155,6 +159,8 @@ class Adapter(actors.Actor):
                 return
             if self._instance is None:
                 return
+            if exits:
+                self.exiting()
             error = attempt(self._instance, message, source)
         except SystemExit:
             self.leave(recursive=True)
@@ -193,16 +199,20 @@ class Adapter(actors.Actor):
         """Have the actor exit after its unread messages."""
         self.ref.tell(ActorExitRequest(), self.ref)
 
+    def exiting(self) -> None:
+        """The instance is about to handle the request to exit."""
+        self._exiting = True
+
     def leave(self, recursive: bool) -> None:
         """End the actor, whose instance has exited, once its children have ended."""
-        self._leaving = True
+        self._exit_requested = self._exiting = self._exited = True
         self.shared.forget(self.ref)
         if recursive:
             for child, is_adapter in self._living_children.items():
                 if is_adapter:
                     child.tell(ActorExitRequest(), self.ref)
                 else:
-                    child.stop()
+                    child.stop(drain=True)
         elif self._living_children:
             # This adapter stays, without an instance, as it is the parent of the living children.
             self._instance = None
@@ -213,7 +223,7 @@ class Adapter(actors.Actor):
         self._stop_if_alone()
 
     def _stop_if_alone(self) -> None:
-        if self._leaving and not self._living_children:
+        if self._exited and not self._living_children:
             self._tell_parent()  # now, as the process may take a while to end
             self.stop()
 
@@ -225,7 +235,7 @@ class Adapter(actors.Actor):
 
     def stopped(self) -> None:
         """Let the instance clean up, if it was not asked to exit before: `ref.stop()`."""
-        if self._instance is not None and not self._leaving:
+        if self._instance is not None and not self._exit_requested:
             attempt(self._instance, ActorExitRequest(), self.my_address)
         self.shared.forget(self.ref)
 
@@ -248,13 +258,13 @@ class Adapter(actors.Actor):
         """Create a child. If that fails, tell the instance that the child has ended. An actor that
         is exiting gets no more children, and is told nothing.
         """
-        if not self._leaving:
+        if not self._exiting:
             try:
                 return self.bring_up(kind, requirements, global_name, address)
             except Exception as error:  # of the child's constructor
                 self.log.warning("createActor(%s) failed", kind, exc_info=error)
         child = address_of(self.system.ref(address or self._unused_address()))
-        if not self._leaving:
+        if not self._exiting:
             self._living_children[child] = False
             self.ref.tell(ChildActorExited(child), child)
         return child

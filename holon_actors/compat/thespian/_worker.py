@@ -42,6 +42,8 @@ class Worker(HolonActor):
             return
         exits = isinstance(value, ActorExitRequest)
         self._told = self._told or exits
+        if exits:
+            self._order("exiting")
         try:
             error = attempt(self._instance, value, source)
         except SystemExit:
