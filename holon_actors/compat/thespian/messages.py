@@ -11,9 +11,16 @@ __all__ = [
     "ActorSystemMessage",
     "ChildActorExited",
     "DeadEnvelope",
+    "LoadedSource",
     "PoisonMessage",
     "ThespianGeneration",
     "ThespianWatch",
+    "Thespian_ActorStatus",
+    "Thespian_StatusReq",
+    "Thespian_SystemStatus",
+    "UnloadedSource",
+    "ValidateSource",
+    "ValidatedSource",
     "WakeupMessage",
     "WatchMessage",
     "is_internal",
@@ -143,6 +150,56 @@ class WatchMessage(ActorSystemMessage):
 
     def __init__(self, ready: Any) -> None:
         self.ready = ready
+
+
+class ValidateSource(_Fields, ActorSystemMessage):
+    """Asks the source authority to check a source. Never sent here, as no sources are loaded."""
+
+    _compared = ("sourceHash",)
+
+    def __init__(self, sourceHash: str, sourceData: Any, sourceInfo: Any = None) -> None:
+        self.sourceHash = sourceHash
+        self.sourceData = sourceData
+        self.sourceInfo = sourceInfo
+
+
+class ValidatedSource(_Fields, ActorSystemMessage):
+    """The reply of a source authority to `ValidateSource`. It has no effect here."""
+
+    _compared = ("sourceHash",)
+
+    def __init__(self, sourceHash: str, sourceZip: Any, sourceInfo: Any = None) -> None:
+        self.sourceHash = sourceHash
+        self.sourceZip = sourceZip
+        self.sourceInfo = sourceInfo
+
+
+class _SourceChange(_Fields, ActorSystemMessage):
+    _compared = ("sourceHash", "sourceInfo")
+
+    def __init__(self, sourceHash: str, sourceInfo: Any) -> None:
+        self.sourceHash = sourceHash
+        self.sourceInfo = sourceInfo
+
+
+class LoadedSource(_SourceChange):
+    """Reports that a source was loaded. Never sent here."""
+
+
+class UnloadedSource(_SourceChange):
+    """Reports that a source was unloaded. Never sent here."""
+
+
+class Thespian_StatusReq(ActorSystemMessage):  # noqa: N801  # Thespian's name
+    """Asks for the status of an actor. Here the system does not reply: use `holon ps`."""
+
+
+class Thespian_SystemStatus(ActorSystemMessage):  # noqa: N801  # Thespian's name
+    """The reply of a system to `Thespian_StatusReq`. Never sent here."""
+
+
+class Thespian_ActorStatus(ActorSystemMessage):  # noqa: N801  # Thespian's name
+    """The reply of an actor to `Thespian_StatusReq`. Never sent here."""
 
 
 def is_internal(message: object) -> bool:

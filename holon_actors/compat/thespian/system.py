@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from holon_actors import blocking
     from holon_actors.compat.thespian._running import Running
 
-__all__ = ["ActorSystem"]
+__all__ = ["ActorSystem", "ExternalContext"]
 
 
 class ActorSystem:
@@ -136,7 +136,7 @@ class ActorSystem:
         messages from this object arrive there.
         """
         self._check_running()
-        other = object.__new__(ActorSystem)
+        other = object.__new__(ExternalContext)
         other._running, other._endpoint = self._running, self._running.new_endpoint()
         try:
             yield other
@@ -167,3 +167,7 @@ class ActorSystem:
     def unloadActorSource(self, sourceHash: str) -> None:
         """Raise `UnsupportedByHolon`."""
         refuse_sources()
+
+
+class ExternalContext(ActorSystem):
+    """The `ActorSystem` object that `ActorSystem.private` returns."""
