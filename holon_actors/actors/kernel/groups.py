@@ -83,10 +83,10 @@ class Groups:
 
     def _join(self, name: str, ref: ActorRef[Any]) -> None:
         group = self._groups.setdefault(name, _Group())
-        if ref not in group.members and ref.is_alive:
+        if ref not in group.members and _may_be_alive(ref):
             group.members[ref] = None
-            self._remember(name, ref)
             self._announce(group, GroupJoined(name, ref))
+            self._remember(name, ref)  # last, as it may find that the actor has terminated
         self._tidy(name, group, ref)
 
     def _leave(self, name: str, ref: ActorRef[Any]) -> None:
@@ -96,7 +96,7 @@ class Groups:
             self._tidy(name, group, ref)
 
     def _subscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        if not ref.is_alive:
+        if not _may_be_alive(ref):
             return
         group = self._groups.setdefault(name, _Group())
         if ref not in group.subscribers:
@@ -137,6 +137,16 @@ class Groups:
             self._remote.remember(name, ref)
 
 
+def _may_be_alive(ref: ActorRef[Any]) -> bool:
+    """Return False if `ref` is known to reach no actor. On another node, a new actor may have taken
+    the path of an address without a uid: only a watch can find out.
+    """
+    if ref.is_alive:
+        return True
+    address = ref.address
+    return address.uid is None and address.endpoint not in (None, ref.system.endpoint)
+
+
 class _RemoteMembers(Watcher):
     """Group members on other nodes. Watching them removes a member that ends, or whose node is
     lost.
@@ -167,5 +177,6 @@ class _RemoteMembers(Watcher):
 
     def _signal(self, signal: Signal, sender: Any = None) -> None:
         if isinstance(signal, Terminated):
+            self.watching.pop(signal.ref, None)
             for name in self._names.pop(signal.ref, {}):
                 self._groups._forget(name, signal.ref)

@@ -5,8 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
+from holon_actors.actors.kernel.signals import Signal, Terminated
+from holon_actors.actors.kernel.watchers import Watcher
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -15,8 +18,8 @@ __all__ = ["PathRef", "is_protected", "own_ref"]
 
 
 class PathRef(ActorRef[Any]):
-    """A reference to whichever actor lives at a path when the reference is used. For messages that
-    a peer sends to a path; users never see it.
+    """A reference to whichever actor lives at a path when the reference is used. A watch is on the
+    actor that lives there when the watch starts.
     """
 
     __slots__ = ("_address", "_latest", "system")
@@ -35,7 +38,7 @@ class PathRef(ActorRef[Any]):
         latest = self._latest
         if latest is None or not latest.is_alive:
             latest = self._latest = self.system.lookup(self._address.path)
-        return latest or DeadRef(self.system, self._address)
+        return latest or _inside_process(self.system, self._address)
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         self.now().tell(message, sender)
@@ -58,6 +61,44 @@ class PathRef(ActorRef[Any]):
     def is_alive(self) -> bool:
         return self.now().is_alive
 
+    def _add_watcher(self, watcher: Cell) -> None:
+        if watcher._state is not State.STOPPED:
+            watcher._uncommon().watching[self] = None
+            self.now()._add_watcher(_PathWatch(self, watcher))  # type: ignore[arg-type]
+
+    def _remove_watcher(self, watcher: Cell) -> None:
+        watcher._uncommon().watching.pop(self, None)
+        self.now()._remove_watcher(_PathWatch(self, watcher))  # type: ignore[arg-type]
+
+    def _status(self) -> tuple[int, str]:
+        return self.now()._status()
+
+
+class _PathWatch(Watcher):
+    """Reports the end of an actor with the reference by path that `watcher` has watched.
+
+    Two with the same reference and watcher are equal, so that a new one can cancel the watch.
+    """
+
+    __slots__ = ("_ref", "_watcher")
+
+    def __init__(self, ref: PathRef, watcher: Cell) -> None:
+        super().__init__()
+        self._ref = ref
+        self._watcher = watcher
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, _PathWatch):
+            return False
+        return self._ref == other._ref and self._watcher == other._watcher
+
+    def __hash__(self) -> int:
+        return hash((self._ref, self._watcher))
+
+    def _signal(self, signal: Signal, sender: Any = None) -> None:
+        if isinstance(signal, Terminated):
+            self._watcher._signal(Terminated(self._ref, signal.reason), self._ref)
+
 
 def own_ref(system: ActorSystem, address: Address) -> ActorRef[Any]:
     """Return the reference for an address of this system."""
@@ -66,6 +107,11 @@ def own_ref(system: ActorSystem, address: Address) -> ActorRef[Any]:
     found = system.lookup(address.path)
     if isinstance(found, Cell) and found._uid == address.uid:
         return found
+    return _inside_process(system, address)
+
+
+def _inside_process(system: ActorSystem, address: Address) -> ActorRef[Any]:
+    """Return the reference to an actor below a process actor, or a `DeadRef`."""
     processes = system._process_table
     inside = None if processes is None else processes.find(address)
     return inside or DeadRef(system, address)

@@ -30,16 +30,19 @@ class RemoteRef(ActorRef[Any]):
     """A reference to an actor of another node. It stays valid when the link is lost: the next
     message opens a new link.
 
-    `is_alive` is True until a watcher on this node has been notified of the actor's end.
+    `is_alive` is True until a watcher on this node has been notified of the actor's end. Another
+    actor may take the path of an address without a uid, so `is_alive` is True again once an actor
+    has replied or accepted a `send`, or a new watch has started.
     """
 
     __slots__ = (
         "_address",
         "_conversation",
+        "_ended",
+        "_ends",
         "_node",
         "_pipeline",
         "_thread",
-        "ended",
         "run",
         "system",
         "wire",
@@ -53,7 +56,8 @@ class RemoteRef(ActorRef[Any]):
         self._pipeline = NEVER_USED
         self._thread = node.system._dispatcher._thread
         self.run = CLOSED  # the open run that messages to this actor may join, or CLOSED
-        self.ended = False
+        self._ended = False
+        self._ends = 0  # notifications of an end; an older reply is no proof of a new actor
         # Path and uid, by which the actor's own node knows it.
         self.wire = address.path if address.uid is None else f"{address.path}#{address.uid}"
 
@@ -135,12 +139,16 @@ class RemoteRef(ActorRef[Any]):
         bucket = None if limit_s == math.inf else self.system._asks.bucket(limit_s)
         if bucket is not None:
             bucket.add(answer, self, message)
+        ends = self._ends
         try:
-            return await answer
+            reply = await answer
         finally:
             conversation.asks.pop(number, None)
             if bucket is not None:
                 bucket.discard(answer)
+        if self._ended and ends == self._ends:
+            self._forget_end()
+        return reply
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         pipeline = self._pipeline
@@ -177,10 +185,13 @@ class RemoteRef(ActorRef[Any]):
             pipeline = self._pipeline = SendPipeline(conversation, conversation.new_number())
         answer: asyncio.Future[Any] = ReplyFuture(loop=loop)
         number = conversation.send(self, message, sender, answer)
+        ends = self._ends
         try:
             room = await answer
         finally:
             conversation.asks.pop(number, None)
+        if self._ended and ends == self._ends:
+            self._forget_end()
         pipeline.accepted(task, row + 1, room)
         loop.call_soon(pipeline.turn_over)
 
@@ -235,9 +246,19 @@ class RemoteRef(ActorRef[Any]):
 
     @property
     def is_alive(self) -> bool:
-        return not self.ended
+        return not self._ended
+
+    def note_end(self) -> None:
+        """Note that the actor's node has reported the end of the actor."""
+        self._ended = True
+        self._ends += 1
+
+    def _forget_end(self) -> None:
+        if self._address.uid is None:
+            self._ended = False
 
     def _add_watcher(self, watcher: Cell) -> None:
+        self._forget_end()  # the watch reports it again if the path is still free
         watcher._uncommon().watching[self] = None
         try:
             self._reach().watches.add(self, watcher)

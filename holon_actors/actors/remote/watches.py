@@ -68,7 +68,7 @@ class Watches:
         """Notify the watchers of an actor of the peer that has ended."""
         watched = self._forget(number)
         if watched is not None:
-            watched.ref.ended = True
+            watched.ref.note_end()
             self._notify(watched, reason)
 
     def _forget(self, number: int) -> _Watched | None:
