@@ -23,6 +23,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.address_checks import AddressChecks
 from holon_actors.actors.remote.address_resolver import AddressResolver
 from holon_actors.actors.remote.conversation import Conversation
+from holon_actors.actors.remote.endpoint_probes import EndpointProbes
 from holon_actors.actors.remote.endpoints import (
     CLIENT,
     endpoint_text,
@@ -79,6 +80,7 @@ class Node:
         # Endpoints of nodes that were busy for too long. They get no more time until they respond.
         self._overdue: dict[str, None] = {}
         self.address_checks = AddressChecks(self)
+        self.endpoint_probes = EndpointProbes(self)
 
     # --- other systems ---
 
@@ -408,6 +410,7 @@ class Node:
     def abandon(self) -> None:
         """Close the transports without a BYE."""
         self._closed = True
+        self.endpoint_probes.close()
         self._transports.close()
 
     def conversations(self) -> list[Conversation]:

@@ -55,6 +55,7 @@ class PacketReceiver:
                 channel.send((packets.note(packets.GONE, packet.source, packet.to),))
             if packet.kind == packets.WELCOME:
                 self._node.address_checks.answered(packet)
+                self._node.endpoint_probes.welcomed(packet)
             return
         if packet.kind == packets.DATAGRAM:
             self._datagrams(conversation, packet)
