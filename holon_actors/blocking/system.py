@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors import actors
@@ -183,9 +183,9 @@ class Cluster:
         """All members, sorted by name, including this node."""
         return self._loop.call(lambda: self._system.cluster.members)
 
-    def join(self, endpoint: str, timeout: float = 5.0) -> None:
-        """Join the cluster of the node at `endpoint`. `timeout` is in seconds. Raises the same
-        errors as `holon_actors.Cluster.join`.
+    def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
+        """Join the cluster of the node at `endpoint`, or of any of a list of seeds. `timeout` is in
+        seconds. Raises the same errors as `holon_actors.Cluster.join`.
         """
         self._loop.run(self._system.cluster.join(endpoint, timeout))
 

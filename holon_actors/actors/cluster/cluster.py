@@ -12,26 +12,30 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import field
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import holon_actors
-from holon_actors.actors.cluster.effects import MembershipEffects
-from holon_actors.actors.cluster.errors import ClusterUnreachable, InvalidGossip, UnknownMember
+from holon_actors.actors.cluster.effects import MembershipEffects, Split, SplitReason
+from holon_actors.actors.cluster.errors import InvalidGossip, UnknownMember
 from holon_actors.actors.cluster.events import event_of
+from holon_actors.actors.cluster.join_attempt import JoinAttempt
 from holon_actors.actors.cluster.member import Member, member_of
-from holon_actors.actors.cluster.messages import Message
+from holon_actors.actors.cluster.messages import Invite, Join, Message
+from holon_actors.actors.cluster.seeds import SeedIdentity
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
-from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.message import DeadLetterSuppression, message
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
+from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.actors.remote.packets import INVITES, Greeting
 from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -45,6 +49,14 @@ T = TypeVar("T")
 _VOTE_WAIT_BEATS = 3
 
 PATH = "/system/cluster"
+
+_SPLIT_REASONS: dict[SplitReason, str] = {
+    "other-name": "the seed had another system name",
+    "old-release": "it runs Holon 0.2.0 or older, and cannot be invited back",
+    "not-accepted": "it has not called cluster.join with a seed of this node",
+}
+
+_logger = logging.getLogger("holon_actors.remote")
 
 
 class Cluster:
@@ -63,6 +75,8 @@ class Cluster:
         self._agent: ActorRef[Any]
         self._refs: dict[tuple[str, str], ActorRef[Any]] = {}
         self._names: dict[str, str] = {}  # system names by seed address
+        self._key_names: dict[str, str] = {}  # the `peer` option by seed endpoint
+        self._leaves = 0  # calls of `leave`
         self._joins: dict[int, asyncio.Future[None]] = {}
         self._vote_given: asyncio.Future[None] | None = None
         self._leave_noticed: asyncio.Future[None] | None = None
@@ -98,17 +112,23 @@ class Cluster:
         self._system._bind()
         return self._system._from_loop(self._members)
 
-    async def join(self, endpoint: str, timeout: float = 5.0) -> None:
-        """Join the cluster of the node at `endpoint`, the seed.
+    async def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
+        """Join the cluster of the node at `endpoint`, the seed, or of any of a list of seeds.
 
-        Any member can be the seed, and the seed may start later than the call. `timeout` is in
-        seconds. A second join, or a join to this node itself, changes nothing. A node that had left
-        rejoins as a new incarnation. Raises `ClusterUnreachable` if the seed does not respond in
-        time, `ConfigError` if this system does not listen, and `InvalidAddress` if `endpoint` is
-        not a valid endpoint.
+        Any member can be a seed, and it may start later than the call. `timeout` is in seconds. If
+        this node is itself among the seeds and no other one responds, the call returns, and the
+        other nodes can join this one. A second join to the same cluster only adds seeds. A node
+        that had left rejoins as a new incarnation.
+
+        Until it leaves, the node keeps contacting those of its seeds that are not members, so that
+        a restarted seed returns to the cluster.
+
+        Raises `ClusterUnreachable` if no seed responds in time, `ConfigError` if this system does
+        not listen or the list is empty, and `InvalidAddress` if an endpoint is not valid.
         """
         self._system._bind()
-        await self._on_loop(self._join(endpoint, timeout))
+        urls = [endpoint] if isinstance(endpoint, str) else list(endpoint)
+        await self._on_loop(self._join(urls, timeout))
 
     async def leave(self, timeout: float = 5.0) -> None:
         """Leave the cluster, and wait at most `timeout` seconds until some members have
@@ -177,28 +197,21 @@ class Cluster:
             )
         return self._core
 
-    async def _join(self, url: str, timeout: float) -> None:
+    async def _join(self, urls: list[str], timeout: float) -> None:
         core = self._listening("join")
-        seed = endpoint_text(url)
-        if seed == core.me.address:
-            return
-        peer = named_peer(url)
-        reason = "no response"
-        try:
-            async with asyncio.timeout(timeout):
-                while True:
-                    try:
-                        address = await self._connect(Address(peer, PATH, None, seed))
-                        break
-                    except NodeUnreachable as error:
-                        reason = error.reason
-                    await asyncio.sleep(self._settings.gossip_interval_s)
-                if address == core.me.address:
-                    return
-                await self._ask_to_join(address)
-        except TimeoutError:
-            raise ClusterUnreachable(url, timeout, reason) from None
-        await self._wait_for_vote()
+        if not urls:
+            raise ConfigError("cluster.join: the list of seeds is empty")
+        attempt = JoinAttempt(urls, core.me.address, self._connect, self._ask_to_join)
+        leaves = self._leaves
+        is_welcomed = await attempt.run(timeout, self._settings.gossip_interval_s)
+        if self._closed or (self._leaves != leaves and not core.me.present):
+            return  # `leave` was called meanwhile
+        for seed in attempt.seeds:
+            self._remember(self._key_names, seed.endpoint, seed.key_name)
+        addresses = {seed.endpoint: seed.address for seed in attempt.seeds}
+        self._apply(core.add_seeds(addresses, self._system.clock()))
+        if is_welcomed:
+            await self._wait_for_vote()
 
     async def _wait_for_vote(self) -> None:
         """Wait a short time until the members have given this node its vote.
@@ -215,11 +228,19 @@ class Cluster:
             async with asyncio.timeout(_VOTE_WAIT_BEATS * self._system.heartbeat):
                 await asyncio.shield(self._vote_given)
 
-    async def _connect(self, seed: Address) -> str:
+    async def _connect(self, endpoint: str, key_name: str) -> str:
         """Connect to the system at a seed. Returns the address that the system gives itself."""
+        seed = Address(key_name, PATH, None, endpoint)
         greeting = await self._system._remote.reach(seed).wait_up(seed)
-        self._names[greeting.endpoint] = greeting.name
+        self._remember(self._names, greeting.endpoint, greeting.name)
         return greeting.endpoint
+
+    def _remember(self, names: dict[str, str], endpoint: str, name: str) -> None:
+        """Store a name for an endpoint. The oldest names are dropped."""
+        names.pop(endpoint, None)
+        names[endpoint] = name
+        if len(names) > self._settings.members_max:
+            del names[next(iter(names))]
 
     async def _ask_to_join(self, address: str) -> None:
         core, clock = self._listening("join"), self._system.clock
@@ -234,6 +255,7 @@ class Cluster:
 
     async def _leave(self, timeout: float) -> None:
         core = self._listening("leave")
+        self._leaves += 1
         self._apply(core.leave(self._system.clock()))
         if core.leave_acknowledged:
             return
@@ -288,7 +310,38 @@ class Cluster:
             welcome = self._joins.get(number)
             if welcome is not None and not welcome.done():
                 welcome.set_result(None)
+        for split in effects.splits:
+            self._log_split(split)
         self._after()
+        for endpoint in effects.contact:
+            self._contact(endpoint)
+
+    def _contact(self, endpoint: str) -> None:
+        key_name = self._key_names.get(endpoint, "")
+        on_response = partial(self._seed_responded, endpoint)
+        self._system._remote.endpoint_probes.start(endpoint, key_name, on_response)
+
+    def _seed_responded(self, endpoint: str, greeting: Greeting) -> None:
+        if self._core is None or self._closed:
+            return
+        self._remember(self._names, greeting.endpoint, greeting.name)
+        found = SeedIdentity(
+            address=greeting.endpoint,
+            name=greeting.name,
+            incarnation=greeting.incarnation,
+            supports_invites=INVITES in greeting.capabilities,
+        )
+        self._apply(self._core.seed_responded(endpoint, found, self._system.clock()))
+
+    def _log_split(self, split: Split) -> None:
+        _logger.warning(
+            "%s: the system %s runs at the seed %s, but is not a member of this cluster: %s. Nodes"
+            " that join it form a separate cluster. Call cluster.join again to merge the two",
+            self._system.name,
+            split.name,
+            endpoint_url(split.endpoint),
+            _SPLIT_REASONS[split.reason],
+        )
 
     def _after(self) -> None:
         core = self._core
@@ -313,6 +366,9 @@ class Cluster:
         if self._system._remote.is_busy(address):
             return  # it would be out of date when read, and the protocol repeats what is lost
         name = self._core.name_of(address) or self._names.get(address, "")
+        if isinstance(message, Join | Invite):
+            # The member table may still have the name of an earlier system at this address.
+            name = self._names.get(address, name)
         ref = self._refs.get((address, name))
         if ref is None:
             if len(self._refs) > 2 * self._settings.members_max:

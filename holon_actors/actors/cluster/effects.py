@@ -8,11 +8,12 @@ from typing import Literal, TypeAlias
 from holon_actors.actors.cluster.messages import Message
 from holon_actors.actors.cluster.record import MemberRecord
 
-__all__ = ["Announcement", "ChangeKind", "MembershipEffects"]
+__all__ = ["Announcement", "ChangeKind", "MembershipEffects", "Split", "SplitReason"]
 
 ChangeKind: TypeAlias = Literal[
     "joined", "suspected", "recovered", "left", "down", "self-down", "superseded"
 ]
+SplitReason: TypeAlias = Literal["other-name", "old-release", "not-accepted"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,13 +25,25 @@ class Announcement:
 
 
 @dataclass(frozen=True, slots=True)
+class Split:
+    """The system `name` runs at the endpoint of a seed, and does not become a member."""
+
+    endpoint: str
+    name: str
+    reason: SplitReason
+
+
+@dataclass(frozen=True, slots=True)
 class MembershipEffects:
     """The result of one step of the core.
 
     `send` has addresses and messages, `changes` the announcements in their order, and `welcomed`
-    the numbers of the joins whose seeds have answered.
+    the numbers of the joins whose seeds have answered. `contact` has the endpoints of seeds: the
+    shell passes the node that responds there to `Swim.seed_responded`. It logs the `splits`.
     """
 
     send: tuple[tuple[str, Message], ...] = ()
     changes: tuple[Announcement, ...] = ()
     welcomed: tuple[int, ...] = ()
+    contact: tuple[str, ...] = ()
+    splits: tuple[Split, ...] = ()

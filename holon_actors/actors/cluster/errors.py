@@ -17,8 +17,8 @@ class ClusterError(ActorError):
 class ClusterUnreachable(ClusterError, ConnectionError):
     """The seed did not respond in time.
 
-    Try another seed, or check that the seed runs and accepts this node. `seed` is the endpoint,
-    `timeout_s` the timeout in seconds, and `reason` the last failure.
+    Try another seed, or check that the seed runs and accepts this node. `seed` is the endpoint (or
+    several, with commas), `timeout_s` the timeout in seconds, and `reason` the last failure.
     """
 
     def __init__(self, seed: str, timeout_s: float, reason: str = "no response") -> None:

@@ -14,6 +14,7 @@ __all__ = [
     "Ack",
     "Confirm",
     "Gossip",
+    "Invite",
     "Join",
     "Message",
     "Nack",
@@ -120,6 +121,14 @@ class Welcome:
     records: Records = ()
 
 
+@dataclass(frozen=True, slots=True)
+class Invite:
+    """A request to a seed that is no member: join the sender if one of its `seeds` is yours."""
+
+    seeds: tuple[str, ...]
+    records: Records = ()
+
+
 Message: TypeAlias = (
-    Ping | Ack | PingRequest | Nack | Poll | Confirm | Gossip | Sync | Join | Welcome
+    Ping | Ack | PingRequest | Nack | Poll | Confirm | Gossip | Sync | Join | Welcome | Invite
 )

@@ -21,6 +21,7 @@ class SwimSettings:
     gossip_interval_s: float = 0.2  # while records change; shorter: faster, more messages
     sync_interval_s: float = 2.0  # tables are compared; shorter: lost gossip is repaired sooner
     lost_interval_s: float = 1.0  # a lost member is contacted; bounds healing of partitions
+    seed_interval_s: float = 3.0  # a seed that is no member is contacted; bounds a split
     suspicion_min_s: float = 4.0  # a suspect's time to refute when all voters accuse it
     suspicion_max_factor: float = 2.0  # the same time for a bare majority, as a multiple
     quorum_grace_s: float = 1.5  # from the deciding vote to the poll; over two gossip intervals
@@ -30,6 +31,8 @@ class SwimSettings:
     quiet_s: float = 1.0  # after a pause of its own, a node accuses no member for so long
     forget_after_s: float = 3600.0  # members gone for so long are dropped from the table
     down_tries: int = 5  # of so many attempts to reach lost members, one includes down members
+    seed_tries: int = 3  # responses of a seed that stays no member, before a warning
+    seeds_max: int = 64  # seeds beyond this number replace the oldest ones
     helpers: int = 3  # members that also ping a silent member; more: fewer false accusations
     fanout: int = 3  # members that get changed records per gossip interval
     checks_max: int = 8  # suspects probed at the same time; more: quicker quorums, bursts

@@ -10,13 +10,14 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
   records first, and accuses no member in the meantime.
 - A member that is busy, as the link to it shows, is not accused.
 - Members that are suspect or down are still contacted now and then, so that partitions heal.
+- Seeds that are no members are invited back, so that their restart splits no cluster (`seeds`).
 - A node that learns that it was declared down announces `SelfDown` and returns as a new
   incarnation.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from holon_actors.actors.cluster.detector import Detector
 from holon_actors.actors.cluster.effects import MembershipEffects
@@ -24,6 +25,7 @@ from holon_actors.actors.cluster.messages import (
     Ack,
     Confirm,
     Gossip,
+    Invite,
     Join,
     Message,
     Nack,
@@ -34,6 +36,7 @@ from holon_actors.actors.cluster.messages import (
     Welcome,
 )
 from holon_actors.actors.cluster.record import MemberRecord
+from holon_actors.actors.cluster.seeds import SeedIdentity, Seeds
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.suspicion_poll import SuspicionPoll
 from holon_actors.actors.cluster.view import NEVER, View
@@ -69,6 +72,8 @@ class Swim:
         self._view = View(MemberRecord(address, name, incarnation, version=version), settings, now)
         self._detector = Detector(self._view, settings, rng, self._post, heard_at, now, is_busy)
         self._suspicion_poll = SuspicionPoll(self._view, settings, self._post, is_busy)
+        self._seeds = Seeds(self._view, settings)
+        self._contact: list[str] = []
         self._joins: dict[int, tuple[str, float]] = {}  # seed and time of the next attempt
         self._join_number = 0
         self._leave_acks: dict[str, None] = {}  # members that have acknowledged that this node left
@@ -119,8 +124,9 @@ class Swim:
         if not self.me.present:
             return self._gossip_at if not self.leave_acknowledged else NEVER
         attempts = [at for _, at in self._joins.values()]
+        attempts.append(self._seeds.next_due)
         if len(self._view.table) == 1:
-            return min(attempts, default=NEVER)
+            return min(attempts)
         return min(
             self._detector.next_due,
             self._gossip_at if len(self._view.broadcasts) else NEVER,
@@ -137,10 +143,7 @@ class Swim:
 
         Returns a number, which is in `MembershipEffects.welcomed` once the seed has answered.
         """
-        if not self.me.present:
-            self._view.start_anew(now)
-            self._leave_acks.clear()
-            self._detector.reset(now)
+        self._return_after_leaving(now)
         self._view.give_up_vote(now)
         self._view.joining = True
         self._join_number += 1
@@ -155,6 +158,30 @@ class Swim:
         self._view.reconsider()
         return self._effects(now)
 
+    def add_seeds(self, addresses: Mapping[str, str], now: float) -> MembershipEffects:
+        """Keep the seeds of a join that has succeeded, until this node leaves.
+
+        `addresses` has the advertised endpoint for the endpoint of each seed, or the same endpoint
+        if that is not known. This node may be among the seeds.
+        """
+        self._return_after_leaving(now)
+        for endpoint, address in addresses.items():
+            self._seeds.add(endpoint, address, now)
+        return self._effects(now)
+
+    def seed_responded(self, endpoint: str, found: SeedIdentity, now: float) -> MembershipEffects:
+        """Handle the response from an endpoint that was in `MembershipEffects.contact`."""
+        self._notice_pause(now)
+        if self._seeds.should_invite(endpoint, found, now):
+            self._post(found.address, Invite(self._seeds.names(), (self.me,)))
+        return self._effects(now)
+
+    def _return_after_leaving(self, now: float) -> None:
+        if not self.me.present:
+            self._view.start_anew(now)
+            self._leave_acks.clear()
+            self._detector.reset(now)
+
     def leave(self, now: float) -> MembershipEffects:
         """Leave the cluster, which is final for this incarnation.
 
@@ -163,6 +190,7 @@ class Swim:
         if self.me.present:
             self._view.end(self.me.address, "left", now)
             self._joins.clear()
+            self._seeds.clear()
             self._view.joining = False
             self._detector.reset(NEVER)
             self._gossip_at = now
@@ -187,6 +215,7 @@ class Swim:
         self._gossip(now)
         self._sync(now)
         self._try_lost(now)
+        self._contact += self._seeds.take_due(now)
         return self._effects(now)
 
     def receive(self, source: str, message: Message, now: float) -> MembershipEffects:
@@ -197,6 +226,10 @@ class Swim:
         if not self.me.present:
             self._receive_after_leaving(source, message)
             return self._effects(now)
+        if isinstance(message, Invite):
+            if not self._seeds.has_any(message.seeds):
+                return self._effects(now)
+            self._view.give_up_vote(now)
         for record in message.records:
             self._view.learn(record, now)
         self._react(source, message, now)
@@ -218,7 +251,10 @@ class Swim:
                 self._suspicion_poll.on_confirm(source, message, now)
             case Sync():
                 self._on_sync(source, message, now)
+            case Invite():
+                self._post(source, Sync(self.digest, self._view.whole(), whole=True))
             case Join():
+                self._seeds.note_join()
                 self._view.settle(now)  # the new member may get a vote at once
                 self._post(source, Welcome(message.number, self._view.whole()))
             case Welcome():
@@ -336,10 +372,16 @@ class Swim:
             self._refutations = self._view.refutations
             self._detector.health.blame()
         effects = MembershipEffects(
-            tuple(self._send), tuple(self._view.changes), tuple(self._welcomed)
+            send=tuple(self._send),
+            changes=tuple(self._view.changes),
+            welcomed=tuple(self._welcomed),
+            contact=tuple(self._contact),
+            splits=tuple(self._seeds.splits),
         )
         self._send.clear()
         self._view.changes.clear()
         self._welcomed.clear()
+        self._contact.clear()
+        self._seeds.splits.clear()
         self._due = max(now, self.next_wake)
         return effects

@@ -20,6 +20,7 @@ from holon_actors.actors.cluster.messages import (
     Ack,
     Confirm,
     Gossip,
+    Invite,
     Join,
     Message,
     Nack,
@@ -49,12 +50,14 @@ _KINDS: tuple[type[Message], ...] = (
     Sync,
     Join,
     Welcome,
+    Invite,
 )
 _CODES = {kind: code for code, kind in enumerate(_KINDS)}
 _STATES: tuple[State, ...] = tuple(RANKS)
 _TEXT_MAX = 512  # characters of an address
 # The endpoint in an address: visible ASCII without the separators of addresses.
 _ENDPOINT = re.compile(rf"[^\x00-\x20/@#\x7f-\U0010ffff]{{1,{_TEXT_MAX}}}")
+_SEEDS_MAX = 1_024
 _VERSION = re.compile(r"[!-~]{1,64}")
 
 
@@ -204,6 +207,10 @@ def _version(value: object) -> str | None:
     raise _Unfit("expected a version of up to 64 visible ASCII characters")
 
 
+def _seeds(value: object) -> tuple[str, ...]:
+    return tuple(_text(item) for item in _list(value, 1, _SEEDS_MAX))
+
+
 def _flag(value: object) -> bool:
     if not isinstance(value, bool):
         raise _Unfit("expected true or false")
@@ -218,4 +225,5 @@ _FIELDS: dict[str, Callable[[object], Any]] = {
     "digest": _number,
     "whole": _flag,
     "final": _flag,
+    "seeds": _seeds,
 }

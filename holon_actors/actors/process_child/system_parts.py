@@ -13,7 +13,7 @@ from holon_actors.actors.kernel.groups import Groups
 from holon_actors.actors.kernel.ref import ActorRef
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from holon_actors.actors.process_child.calling_system import CallingSystem
 
@@ -62,7 +62,7 @@ class ChildCluster(Cluster):
         found: list[Member] = self._child.call("cluster.members")
         return found
 
-    async def join(self, endpoint: str, timeout: float = 5.0) -> None:
+    async def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
         await self._child.call_async("cluster.join", endpoint, timeout)
 
     async def leave(self, timeout: float = 5.0) -> None:

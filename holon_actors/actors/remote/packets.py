@@ -27,6 +27,7 @@ __all__ = [
     "GONE",
     "HEAD_BYTES",
     "HELLO",
+    "INVITES",
     "PARTS",
     "PROTOCOL",
     "REFUSE",
@@ -48,7 +49,8 @@ SEND_AHEAD: Final = "send-ahead"  # see `send_pipeline`; also FLUSH
 TRACES: Final = "traces"  # TRACED
 BAGGAGE: Final = "baggage"  # in TRACED
 PARTS: Final = "parts"  # PART, and the larger limits of `large_messages`
-CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS)  # of this release
+INVITES: Final = "invites"  # the membership message `Invite`
+CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES)  # of this release
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until it is answered

@@ -9,10 +9,12 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 
-from holon_actors.actors.cluster.effects import Announcement, MembershipEffects
+from holon_actors.actors.cluster.effects import Announcement, MembershipEffects, Split
 from holon_actors.actors.cluster.messages import Message
+from holon_actors.actors.cluster.seeds import SeedIdentity
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 
@@ -44,6 +46,8 @@ class Node:
     sent: int = 0
     wake: int = 0  # the number of the one wake-up call that is not obsolete
     welcomed: list[int] = field(default_factory=list)
+    splits: list[Split] = field(default_factory=list)
+    supports_invites: bool = True
 
     def clock(self, now: float) -> float:
         return self.offset + now * self.drift
@@ -68,13 +72,13 @@ class Cluster:
 
     # --- nodes ---
 
-    def start(self, address: str, *, seed: str | None = None) -> Node:
+    def start(self, address: str, *, seed: str | None = None, name: str | None = None) -> Node:
         """Start a node, or start it again as a new incarnation."""
         self._incarnations += 1_000
         offset, drift = self.rng.uniform(0, 1e6), self.rng.uniform(0.99, 1.01)
         core = Swim(
             address,
-            address.upper(),
+            name or address.upper(),
             self._incarnations,
             self.settings,
             Random(self.rng.random()),
@@ -92,6 +96,12 @@ class Cluster:
         number, effects = node.core.join(seed, node.clock(self.now))
         self._apply(node, effects)
         return number
+
+    def add_seeds(self, address: str, seeds: Iterable[str]) -> None:
+        """Have a node keep seeds, as the shell does after a join."""
+        node = self.nodes[address]
+        addresses = {seed: seed for seed in seeds}
+        self._apply(node, node.core.add_seeds(addresses, node.clock(self.now)))
 
     def form(self, count: int) -> list[str]:
         """`count` nodes that all know each other."""
@@ -218,7 +228,20 @@ class Cluster:
                 observer(node, change)
         for target, message in effects.send:
             self._transmit(node.address, target, message)
+        node.splits += effects.splits
+        for endpoint in effects.contact:
+            self.at(2 * self.network.delay_s, partial(self._contact, node, endpoint))
         self._schedule_wake(node)
+
+    def _contact(self, node: Node, endpoint: str) -> None:
+        seed = self.nodes.get(endpoint)
+        if seed is None or not (seed.up and node.up) or seed.paused or node.paused:
+            return
+        if (node.address, endpoint) in self.network.cut or self.rng.random() < self.network.loss:
+            return
+        me = seed.core.me
+        found = SeedIdentity(endpoint, me.name, me.incarnation, seed.supports_invites)
+        self._apply(node, node.core.seed_responded(endpoint, found, node.clock(self.now)))
 
     def _transmit(self, source: str, target: str, message: Message) -> None:
         network = self.network

@@ -31,6 +31,7 @@ SAMPLES: tuple[Message, ...] = (
     Sync(123, RECORDS, whole=True, final=False),
     messages.Join(7, (ME,)),
     messages.Welcome(8, RECORDS),
+    messages.Invite(("s:1", "seed.example:1"), (ME,)),
 )
 
 

@@ -1,0 +1,148 @@
+"""The seeds of a node: the endpoints that it has passed to `join`.
+
+A restarted seed knows no member, and new nodes that join it would form a second cluster. So a node
+keeps contacting each of its seeds that is not a member, and invites the node that responds there.
+
+- Only a system with the name that the seed had as a member is invited.
+- The invited node decides. It accepts if the two nodes have a seed in common. A node that has not
+  called `join` has no seeds, until another node joins it: then it is its own seed.
+- A seed that responds and does not become a member is reported once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from holon_actors.actors.cluster.effects import Split, SplitReason
+from holon_actors.actors.cluster.settings import SwimSettings
+from holon_actors.actors.cluster.view import NEVER, View
+
+__all__ = ["SeedIdentity", "Seeds"]
+
+
+@dataclass(frozen=True, slots=True)
+class SeedIdentity:
+    """The node that has responded at the endpoint of a seed."""
+
+    address: str  # the advertised endpoint
+    name: str
+    incarnation: int
+    supports_invites: bool = True  # False up to release 0.2.0
+
+
+@dataclass(slots=True)
+class _Seed:
+    address: str  # the advertised endpoint, once it is known
+    contact_at: float  # NEVER while the seed is a member
+    name: str | None = None  # when it was last a member
+    left_incarnation: int = -1  # the last incarnation that is known to have left
+    responses: int = 0  # since it was last a member
+    is_reported: bool = False
+
+
+class Seeds:
+    """The seeds of one node, by endpoint. Invariant: never more than `seeds_max`."""
+
+    def __init__(self, view: View, settings: SwimSettings) -> None:
+        self._view = view
+        self._settings = settings
+        self._seeds: dict[str, _Seed] = {}
+        self._is_own_seed = False
+        self._was_joined = False
+        self.splits: list[Split] = []
+
+    @property
+    def next_due(self) -> float:
+        """The time of the next work for `take_due`."""
+        return min((seed.contact_at for seed in self._seeds.values()), default=NEVER)
+
+    def add(self, endpoint: str, address: str, now: float) -> None:
+        """Add a seed, which replaces the oldest one if there are too many."""
+        if address == self._view.address:
+            self._is_own_seed = True
+            return
+        self._seeds.pop(endpoint, None)
+        seed = self._seeds[endpoint] = _Seed(address, now + self._settings.seed_interval_s)
+        self._refresh(seed, now)
+        if len(self._seeds) > self._settings.seeds_max:
+            del self._seeds[next(iter(self._seeds))]
+
+    def clear(self) -> None:
+        """Forget all seeds, as this node leaves."""
+        self._seeds.clear()
+        self._is_own_seed = False
+        self._was_joined = False
+
+    def note_join(self) -> None:
+        """Note that another node has used this node as its seed."""
+        self._was_joined = True
+
+    def names(self) -> tuple[str, ...]:
+        """Return the endpoints and the advertised endpoints of all seeds."""
+        names = {*self._seeds, *(seed.address for seed in self._seeds.values())}
+        if self._is_own_seed or (self._was_joined and not self._seeds):
+            names.add(self._view.address)
+        return tuple(sorted(names))
+
+    def has_any(self, names: Iterable[str]) -> bool:
+        """Return whether one of the `names` of another node is a seed of this node too."""
+        return not set(self.names()).isdisjoint(names)
+
+    def take_due(self, now: float) -> list[str]:
+        """Return the endpoints of the seeds that are to be contacted now."""
+        due = []
+        for endpoint, seed in self._seeds.items():
+            self._refresh(seed, now)
+            if now >= seed.contact_at:
+                seed.contact_at = now + self._settings.seed_interval_s
+                due.append(endpoint)
+        return due
+
+    def should_invite(self, endpoint: str, found: SeedIdentity, now: float) -> bool:
+        """Note which node has responded at an endpoint, and return whether to invite it."""
+        seed = self._seeds.get(endpoint)
+        if seed is None:
+            return False
+        if found.address == self._view.address:
+            self._is_own_seed = True
+            del self._seeds[endpoint]
+            return False
+        entry = self._view.table.get(found.address)
+        if entry is not None and entry.record.present and entry.record.name == found.name:
+            seed.address = found.address
+            self._refresh(seed, now)
+            return False
+        seed.responses += 1
+        if seed.name not in (None, found.name):
+            self._report(endpoint, seed, found, "other-name")
+            return False
+        seed.address = found.address
+        reason: SplitReason = "not-accepted" if found.supports_invites else "old-release"
+        self._report(endpoint, seed, found, reason)
+        return found.supports_invites
+
+    def _refresh(self, seed: _Seed, now: float) -> None:
+        entry = self._view.table.get(seed.address)
+        if entry is not None and entry.record.present:
+            seed.name = entry.record.name
+            seed.contact_at = NEVER
+            seed.responses = 0
+            seed.is_reported = False
+            return
+        if entry is not None and seed.name is None:
+            seed.name = entry.record.name
+        if entry is not None and entry.record.state == "left":
+            seed.left_incarnation = entry.record.incarnation
+        if seed.contact_at == NEVER:
+            seed.contact_at = now + self._settings.seed_interval_s
+
+    def _report(self, endpoint: str, seed: _Seed, found: SeedIdentity, reason: SplitReason) -> None:
+        """Report a seed once, after it has had time to call `join`."""
+        if seed.is_reported or seed.responses <= self._settings.seed_tries:
+            return
+        # A node that has left and still runs accepts no joins, so it starts no second cluster.
+        has_left = found.name == seed.name and found.incarnation <= seed.left_incarnation
+        if not has_left:
+            seed.is_reported = True
+            self.splits.append(Split(endpoint, found.name, reason))
