@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Literal, cast
 
@@ -152,7 +153,7 @@ class ErrorRecovery:
         if isinstance(self.retry_on, type | tuple):
             return is_retried(error, self.retry_on)
         try:
-            return self.retry_on(error)
+            return copy_context().run(self.retry_on, error)  # the caller serves many executions
         except Exception as broken:  # noqa: BLE001  # an error of the user's function: no retry
             annotate(error, f"not retried: retry_on raised {broken!r}")
             return False
