@@ -1,17 +1,20 @@
 """Runs a flow on one input after the other, in one execution of the engine.
 
 For short flows the engine's work for an execution takes longer than the flow. A batch of inputs
-shares it. Each input is still bound and checked as if it had come alone, and an error belongs to
-its input. Inputs run concurrently only to fill the batches of a flow that has `flows.batch` in it.
+shares it. Each input is still bound and checked as if it had come alone, it runs in its own copy of
+the context variables, and an error belongs to its input. Inputs run concurrently only to fill the
+batches of a flow that has `flows.batch` in it.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Any
 
+from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.flows import Flow, coerce_input, flow
 from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
@@ -79,8 +82,10 @@ def _largest_batch(served: Flow[Any, Any]) -> int:
 
 
 def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:
+    def one(value: Any) -> Any:
+        return (apply or served.apply)(coerce_input(served, value))
+
     def run(batch: Any) -> Part:  # a hint of its type would be checked each time
-        call = apply or served.apply
         results: list[Any] = []
         began = batch.clock()
         ends = began + batch.seconds
@@ -90,7 +95,7 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
             if origins is not None:
                 current_origin.set(origins[len(results)])
             try:
-                results.append(call(coerce_input(served, value)))
+                results.append(copy_context().run(one, value))
             except Exception as error:  # the flow's own
                 if batch.raises:
                     raise
@@ -117,7 +122,7 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
         batch.progress = began, results, width
         for start in range(0, len(batch.inputs), width):
             if width == 1:
-                parts = [await one(batch.inputs[start])]
+                parts = [await steps_in(copy_context(), one(batch.inputs[start]))]
             else:
                 parts = await gather_all(
                     [one(each) for each in batch.inputs[start : start + width]]

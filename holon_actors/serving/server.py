@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextvars import Context as VariableContext
+from contextvars import copy_context
 from functools import partial
 from math import inf
 from typing import Any
@@ -285,30 +286,11 @@ class FlowServer:
         above = call.trace
         tracer = tracer_of(self.engine)
         trace = call.span = self._span_of(call, tracer)
-        token = current_trace.set(trace)
-        # Also without an identity: that of the code which has started the server must not count.
-        identity, origin = current_caller.set(call.caller), current_origin.set(call.origin)
-        step = None if current_step.get() is None else current_step.set(None)
-        mark = retried_elsewhere.set(True) if call.retried_above else None
-        durable = None if self.jobs is None else self.jobs.current.set(self.jobs.durable)
         try:
-            if call.context:
-                with Context(call.context).active():
-                    execution = self._submitted(call, served, put, timeout_s)
-            else:
-                execution = self._submitted(call, served, put, timeout_s)
+            # In a copy: validators may set variables, and one task or actor starts many calls.
+            execution = copy_context().run(self._submit_as_caller, call, served, put, timeout_s)
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return self._refused(served, error)
-        finally:
-            current_trace.reset(token)
-            current_caller.reset(identity)
-            current_origin.reset(origin)
-            if step is not None:
-                current_step.reset(step)
-            if mark is not None:
-                retried_elsewhere.reset(mark)
-            if durable is not None:
-                durable.var.reset(durable)
         if tracer is not None and trace.sampled:
             follow_call(execution, trace, "" if above is None else above.span_id, tracer)
             if call.on_span is not None:
@@ -316,6 +298,25 @@ class FlowServer:
         if not execution.done():
             self._running[execution] = None
         return execution
+
+    def _submit_as_caller(
+        self, call: Call, served: ServedFlow, put: Put | None, timeout_s: float
+    ) -> Execution[Any]:
+        """Set the variables of a call in the current context, which is its own, and submit it."""
+        current_trace.set(call.span)
+        # Also without an identity: that of the code which has started the server must not count.
+        current_caller.set(call.caller)
+        current_origin.set(call.origin)
+        if current_step.get() is not None:
+            current_step.set(None)
+        if call.retried_above:
+            retried_elsewhere.set(True)
+        if self.jobs is not None:
+            self.jobs.current.set(self.jobs.durable)
+        if not call.context:
+            return self._submitted(call, served, put, timeout_s)
+        with Context(call.context).active():
+            return self._submitted(call, served, put, timeout_s)
 
     def _refused(self, served: ServedFlow, error: Exception) -> Answer:
         answer = _not_begun(error)

@@ -19,6 +19,7 @@ from holon_actors.flows import current_context
 from holon_actors.runtime import time_remaining
 from holon_actors.serving import Answer, Call, Code
 from holon_actors.trace_context import TraceContext, current_trace
+from tests.support.visits import visit_validated
 from tests.support.waiting import until
 
 __all__ = ["FLOWS", "Conformance", "FlowConformance", "Serving", "WayIn", "began"]
@@ -71,6 +72,7 @@ FLOWS = {
     "fail": fail,
     "cancel": cancel_itself,
     "surroundings": surroundings,
+    "visit": flow(visit_validated),
 }
 
 
@@ -160,6 +162,14 @@ class FlowConformance:
         assert answer.value["span"] != above.span_id
         assert (answer.value["state"], answer.value["baggage"]) == (above.state, above.baggage)
         assert (await way.call(Call(flow="surroundings"))).value["trace"] != above.trace_id
+
+    async def test_a_call_does_not_see_the_context_variables_of_an_earlier_one(
+        self, serving: Serving
+    ) -> None:
+        way = await serving()
+        for name in "abc":
+            answer = await way.call(Call(flow="visit", input=name))
+            assert answer.value == f"validator {name}"
 
 
 class Conformance(FlowConformance):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextvars import copy_context
 from dataclasses import replace
 from traceback import format_exception_only
 from typing import Any
@@ -82,7 +83,7 @@ class BatchRunner:
         self._waited_s = self._clock() - self._began
         message = self._message
         try:
-            parts = [sliced(unpack(each.value), each.first, each.last) for each in message.input]
+            parts = [sliced(_decoded(each.value), each.first, each.last) for each in message.input]
             if message.slice_of is not None:
                 self._slices = join_neighbours(parts)
                 self._run_slice(message.slice_of)
@@ -101,7 +102,7 @@ class BatchRunner:
     def _input_of_slice(self, parameter: str, data: Any) -> Any:
         """Return the input of the flow. If it has several parameters, the slice goes by name."""
         message = self._message
-        others = {} if message.others is None else unpack(message.others)
+        others = {} if message.others is None else _decoded(message.others)
         return {**others, parameter: data} if others or self._takes_several() else data
 
     def _takes_several(self) -> bool:
@@ -179,7 +180,7 @@ class BatchRunner:
             self._execution.cancel()
 
     def _end(self, answer: Answer) -> None:
-        value = _plain(answer.value) if self._message.plain else answer.value
+        value = copy_context().run(_plain, answer.value) if self._message.plain else answer.value
         match answer.code:
             case Code.OK if isinstance(value, Part):
                 self._log_failed_items(answer.value.results)
@@ -267,6 +268,11 @@ class BatchRunner:
         described = None if error is None else describe(error)
         facts = self._message.lease, self._next, stop, results, described, took_s, self._log.take()
         self._send(BatchDone(*facts, "", self._waited_s, returned and is_last))
+
+
+def _decoded(packed: Packed) -> Any:
+    """Decode an input. What its validators set in the context does not stay in the worker."""
+    return copy_context().run(unpack, packed)
 
 
 def _plain(value: Any) -> Any:
