@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextvars import copy_context
 from typing import Any
 from urllib.parse import unquote
 
+from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.integrations.http.body_reading import Limits, pass_within
 from holon_actors.integrations.http.messages import (
     CallerLeft,
@@ -65,7 +67,8 @@ class _Exchange:
     def __init__(self, scope: dict[str, Any], receive: Receive, send: Send, limits: Limits) -> None:
         self._scope = scope
         self._receive = receive
-        self._send = send
+        self._server_send = send
+        self._server_context = copy_context()
         self._limits = limits
         self._headers = joined(
             (name.decode("latin-1"), value.decode("utf-8", "surrogateescape"))
@@ -156,6 +159,16 @@ class _Exchange:
             pass
         finally:
             await body.aclose()
+
+    async def _send(self, message: dict[str, Any]) -> None:
+        """Send without the context variables that the call has set. Uvicorn starts the next request
+        of a connection from within `send`, and that request would inherit them.
+        """
+
+        async def send() -> None:  # the server may return any awaitable
+            await self._server_send(message)
+
+        await steps_in(self._server_context, send())
 
     async def _start(self, response: Response, length: int | None = None) -> None:
         headers = [

@@ -6,10 +6,12 @@ import asyncio
 import logging
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping
+from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
 
+from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.errors import MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.stages import is_durable
@@ -135,6 +137,7 @@ class HttpServer(FlowServing):
         self._drain_delay_s = drain_delay
         self._tls = tls
         self._app: FlowApp | None = None
+        self._context = copy_context()  # of the program, and not of a request
         self._loop: asyncio.AbstractEventLoop | None = None
         self._starting = asyncio.Lock()  # held while the engine starts
         self._changing = asyncio.Lock()  # held by `start` and `stop`
@@ -160,7 +163,8 @@ class HttpServer(FlowServing):
         """Return the response to a request, whichever server has received it."""
         app = self._app
         if app is None or asyncio.get_running_loop() is not self._loop:
-            app = await self._prepare()
+            # Resources, jobs and entities would keep the variables of this request.
+            app = await steps_in(self._context.copy(), self._prepare())
         is_page = request.path in PAGES and not self._routes.has(request.method, request.path)
         response = None
         if self._is_guarded and not (is_page and request.path in OPEN_PAGES):
@@ -208,6 +212,7 @@ class HttpServer(FlowServing):
 
     async def _start_jobs(self, _application: object = None) -> None:
         """Start with the application, so that unfinished jobs do not wait for a request."""
+        self._context = copy_context()
         if self._jobs is not None or any(is_durable(each.flow) for each in self._catalog):
             await self._prepare()
 
