@@ -2,6 +2,9 @@
 
 Flows end in any order, and `Intake` says which message begins next. Those that are done go to the
 source in the order in which they ended, many at once if it is slow.
+
+The code that finishes one message starts the next. So the user's validators and serializers run in
+a copy of the context, and what they set does not reach other messages.
 """
 
 from __future__ import annotations
@@ -9,9 +12,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable
+from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar
 
+from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
 from holon_actors.integrations.consuming.disposition import Disposition, disposition_of, pause_s
@@ -289,7 +294,7 @@ class Session:
             self._dispose(message, Disposition("dead", str(OutcomeUnknown(settings.name))), None)
             return None
         try:
-            return settings.call_of(message)
+            return copy_context().run(settings.call_of, message)
         except Exception as error:  # noqa: BLE001  # whatever is wrong with it, others go on
             self._dispose(message, Disposition("dead", str(error) or repr(error)), None)
             return None
@@ -318,7 +323,7 @@ class Session:
         task.add_done_callback(end)
 
     async def _answer(self, message: Message, call: Call) -> None:
-        self._on_answer(message, await self._server.answer(call))
+        self._on_answer(message, await steps_in(copy_context(), self._server.answer(call)))
 
     def _on_answers(self, answers: Answers) -> None:
         """Take in how messages of a batch have ended, and only then begin the next ones."""
@@ -344,7 +349,7 @@ class Session:
         result = None
         if disposition.verdict == "done":
             try:
-                result = self._settings.result_of(message, answer.value)
+                result = copy_context().run(self._settings.result_of, message, answer.value)
             except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
                 disposition = Disposition("dead", f"the result cannot be written: {error}")
         self._dispose(message, disposition, result)
