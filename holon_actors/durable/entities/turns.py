@@ -1,15 +1,20 @@
-"""Runs the user's code of one entity: its hooks, and its handler as a transaction."""
+"""Runs the user's code of one entity: its hooks, and its handler as a transaction.
+
+Each turn and each hook runs in its own copy of the context, as an entity serves many callers.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import copy_context
 from dataclasses import dataclass
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from typing import Any, Protocol
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
+from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
@@ -86,6 +91,9 @@ class Turns:
     async def start(self) -> Exception | None:
         """Make an instance and call its `started`. Returns the error of that, or None."""
         await self.stop()
+        return await steps_in(copy_context(), self._start_instance())
+
+    async def _start_instance(self) -> Exception | None:
         loaded, self._loaded = self._loaded, None
         try:
             instance = self._kind.cls()
@@ -112,7 +120,7 @@ class Turns:
         self.is_stopping = True
         try:
             async with limit:
-                await self._hook(instance, "stopped", {})
+                await steps_in(copy_context(), self._hook(instance, "stopped", {}))
         except BaseException as error:  # noqa: BLE001  # no caller waits for it
             failure = self._error_of(error, "stopped")
             if limit.expired():
@@ -145,6 +153,13 @@ class Turns:
         self, load: Callable[[], Any], sender: Any, *, has_caller: bool
     ) -> Outcome | Awaitable[Outcome]:
         """Run the handler on the message that `load` returns. The entity is started."""
+        context = copy_context()
+        outcome = context.run(self._handle, load, sender, has_caller)
+        return outcome if isinstance(outcome, Outcome) else steps_in(context, outcome)
+
+    def _handle(
+        self, load: Callable[[], Any], sender: Any, has_caller: bool
+    ) -> Outcome | Coroutine[Any, Any, Outcome]:
         instance = self._instance
         assert instance is not None
         effects = self._start_turn(instance)
@@ -159,8 +174,6 @@ class Turns:
             return self._finish(instance, effects, reply if has_caller else None)
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
-        finally:
-            current_turn.set(None)
 
     def _start_turn(self, instance: Entity[Any] | None) -> Effects:
         host = self._host
@@ -179,8 +192,6 @@ class Turns:
         handled: type,
         has_caller: bool,
     ) -> Outcome:
-        current_turn.set(effects)
-        current_engine.set(self._host.owner)
         warning = self._host.connection.loop.call_later(
             _SLOW_TURN_S, self._warn_of_slow_turn, handled
         )
@@ -195,7 +206,6 @@ class Turns:
             return self._roll_back(instance, effects, error)
         finally:
             warning.cancel()
-            current_turn.set(None)
 
     def _warn_of_slow_turn(self, handled: type) -> None:
         text = "%s has been handling one message (%s) for %g s, and the others wait"

@@ -126,7 +126,8 @@ class JobRun:
         """Have `_advance` called soon."""
         if not self._is_scheduled and not self._is_gone:
             self._is_scheduled = True
-            self._services.connection.loop.call_soon(self._on_wake, context=self._services.context)
+            context = self._services.context.copy()  # the validators of events run in it
+            self._services.connection.loop.call_soon(self._on_wake, context=context)
 
     def _on_wake(self) -> None:
         if self._services.time_slice.is_over() and not self.is_closing:
