@@ -34,6 +34,7 @@ from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.routing import Routing
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics, take_snapshot
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy
+from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, settled
 from holon_actors.actors.remote.spawning import SpawnOrder, spawn_on
 from holon_actors.errors import ConfigError
@@ -225,6 +226,8 @@ class ActorSystem(SystemBase):
         found = self.lookup(where.path) if where.system == self.name else None
         if isinstance(found, Cell) and where.uid in (None, found._uid):
             return found
+        if where.uid is None and where.system == self.name:
+            return PathRef(self, where)
         inside = None if self._process_table is None else self._process_table.find(where)
         return inside or DeadRef(self, where)
 

@@ -476,7 +476,7 @@ import asyncio, sys
 from dataclasses import dataclass
 from pathlib import Path
 from holon_actors import Engine, flow, message
-from holon_actors.durable import digests, stored_errors, values
+from holon_actors.durable.codec import digests, stored_errors, values
 
 @dataclass
 class Receipt:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
 from holon_actors.actors.kernel._running import is_of_holon, running_cell
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.ref import ActorRef, may_be_alive
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.util.wire_names import wire_named
 
@@ -203,12 +203,25 @@ Listener: TypeAlias = "Callable[[Any], object] | ActorRef[Any]"
 class Subscription:
     """The subscription of one listener. Call `cancel` to unsubscribe."""
 
-    __slots__ = ("_cancelled", "_cell", "_events", "_listener", "_made_by", "_number", "types")
+    __slots__ = (
+        "_cancelled",
+        "_cell",
+        "_events",
+        "_is_by_path",
+        "_listener",
+        "_made_by",
+        "_number",
+        "types",
+    )
 
     def __init__(self, events: Events, types: tuple[type, ...], listener: Listener) -> None:
         self._events = events
         self._listener = listener
         self._cancelled = False
+        # Its last actor has terminated, so the subscription is for a new one at that path.
+        self._is_by_path = (
+            isinstance(listener, ActorRef) and not listener.is_alive and may_be_alive(listener)
+        )
         self._cell: Cell | None = None  # with which it ends
         self._made_by = (0, 0)  # the uid and the generation of an actor that has subscribed another
         self._number = next(events._numbers)
@@ -255,7 +268,7 @@ class Subscription:
             seconds = system._dispatcher.call_listener(self._listener, event)
             if seconds:
                 system._log.slow_listener(self._listener, type(event).__name__, seconds)
-        elif self._listener.is_alive:
+        elif self._listener.is_alive or self._is_by_path:
             self._listener.tell(event)
         else:
             self.cancel()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel.message import message
-from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.ref import ActorRef, may_be_alive
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import Watcher
 
@@ -83,7 +83,7 @@ class Groups:
 
     def _join(self, name: str, ref: ActorRef[Any]) -> None:
         group = self._groups.setdefault(name, _Group())
-        if ref not in group.members and _may_be_alive(ref):
+        if ref not in group.members and may_be_alive(ref):
             group.members[ref] = None
             self._announce(group, GroupJoined(name, ref))
             self._remember(name, ref)  # last, as it may find that the actor has terminated
@@ -96,7 +96,7 @@ class Groups:
             self._tidy(name, group, ref)
 
     def _subscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        if not _may_be_alive(ref):
+        if not may_be_alive(ref):
             return
         group = self._groups.setdefault(name, _Group())
         if ref not in group.subscribers:
@@ -135,16 +135,6 @@ class Groups:
             ref._uncommon().groups[name] = None
         else:
             self._remote.remember(name, ref)
-
-
-def _may_be_alive(ref: ActorRef[Any]) -> bool:
-    """Return False if `ref` is known to reach no actor. On another node, a new actor may have taken
-    the path of an address without a uid: only a watch can find out.
-    """
-    if ref.is_alive:
-        return True
-    address = ref.address
-    return address.uid is None and address.endpoint not in (None, ref.system.endpoint)
 
 
 class _RemoteMembers(Watcher):

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ActorRef", "DeadRef"]
+__all__ = ["ActorRef", "DeadRef", "may_be_alive"]
 
 M_contra = TypeVar("M_contra", contravariant=True)
 R = TypeVar("R")
@@ -258,3 +258,13 @@ def _unpickle(text: str) -> ActorRef[Any]:
 
     address = Address.parse(text)
     return current_system(address).ref(address)
+
+
+def may_be_alive(ref: ActorRef[Any]) -> bool:
+    """Return False if `ref` is known to reach no actor. On another node, a new actor may have taken
+    the path of an address without a uid: only a watch can find out.
+    """
+    if ref.is_alive:
+        return True
+    address = ref.address
+    return address.uid is None and address.endpoint not in (None, ref.system.endpoint)
