@@ -13,6 +13,7 @@ from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
 from hashlib import blake2b
+from numbers import Integral, Real
 from pathlib import PurePath
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
@@ -123,25 +124,34 @@ def _key_text(key: Any) -> str:
     """Return a string that is the same for equal keys. For the usual types it is also the same in
     every process, which `hash` is not. Raises TypeError for a key that has no such string.
     """
+    if type(key) is str or type(key) is int:
+        return repr(key)
+    if isinstance(key, str | tuple) and _has_own_hash(type(key)):
+        return str(hash(key))
     if isinstance(key, str):
         return str.__repr__(key)
-    if type(key) is int:
-        return repr(key)
-    if isinstance(key, int | float | Decimal | Fraction):
+    if isinstance(key, Real | Decimal):
         return _number_text(key)
     if isinstance(key, tuple | list):
         return f"({', '.join(map(_key_text, key))})"
     if isinstance(key, AbstractSet | Mapping):
         members = key.items() if isinstance(key, Mapping) else key
         return f"{{{', '.join(sorted(map(_key_text, members)))}}}"
-    if isinstance(key, bytes | bytearray):
+    if isinstance(key, bytes | bytearray | memoryview):
         return repr(bytes(key))
-    if isinstance(key, datetime) and key.utcoffset() is not None:
-        return repr(key.astimezone(UTC))
     return _object_text(key)
 
 
-def _number_text(number: float | Decimal | Fraction) -> str:
+def _has_own_hash(cls: type) -> bool:
+    """Return whether a subclass of a built-in type defines both `__eq__` and `__hash__`."""
+    return hasattr(cls.__eq__, "__code__") and hasattr(cls.__hash__, "__code__")
+
+
+def _number_text(number: Any) -> str:
+    if isinstance(number, Integral):
+        return str(int(number))
+    if not isinstance(number, Decimal | Fraction):
+        number = float(number)
     try:
         return str(Fraction(number))
     except (ValueError, OverflowError):  # NaN or infinite
@@ -150,11 +160,19 @@ def _number_text(number: float | Decimal | Fraction) -> str:
 
 def _object_text(key: Any) -> str:
     cls: Any = type(key)
-    if isinstance(key, date | PurePath | Enum) or cls.__eq__ is object.__eq__:
+    if isinstance(key, datetime) and key.utcoffset() is not None:
+        return key.astimezone(UTC).isoformat()
+    if isinstance(key, date):
+        return key.isoformat()
+    if isinstance(key, PurePath):
+        return str(key).lower()  # Windows paths ignore the case
+    if isinstance(key, Enum) or cls.__eq__ is object.__eq__:
         return repr(key)
     if is_dataclass(key) and not _has_own_equality(cls):
         compared = [getattr(key, each.name) for each in fields(key) if each.compare]
         return f"{cls.__name__}{_key_text(compared)}"
+    if isinstance(key, complex) and not key.imag:
+        return _number_text(key.real)
     if cls.__hash__ is not None:
         return str(hash(key))
     if hasattr(cls, "model_fields"):
