@@ -22,7 +22,7 @@ from holon_transports import Buffer, CodecError
 
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._current_system import enter_system
-from holon_actors.actors.kernel._gate import BUSY, SIGNALS
+from holon_actors.actors.kernel._gate import BUSY, SIGNALS, WAITING
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import leave_instance
 from holon_actors.actors.kernel.address import Address
@@ -323,7 +323,11 @@ class _ActorRunner:
         error, message = self._failure if packed is None else (unpacked_error(packed), None)
         self._end_ordered = True
         assert error is not None
-        self._leave(self._retire(error, message))
+        if self._leaving is None:
+            # As a step: after the handler that is running, and in the context of the instance.
+            cell = self._cell
+            cell._gate |= WAITING
+            _steps.due(cell, lambda: _steps.run_step(cell, self._retire(error, message)))
 
     async def _retire(self, error: BaseException, message: Any) -> None:
         cell = self._cell
@@ -355,7 +359,7 @@ class _ActorRunner:
         if not self._end_ordered:
             self._reported = None
             self.rpc.send_item((_protocol.STOPPING,))
-            self._leave(self._until_gone())
+        self._leave(self._until_gone())
 
     async def _until_gone(self) -> None:
         await _lifecycle.until_gone(self._cell)
@@ -368,8 +372,8 @@ class _ActorRunner:
             leaving.close()
 
     def _send_gone(self, error: BaseException | None) -> None:
-        self.rpc.send_item((_protocol.GONE,), None if error is None else packed_error(error))
         if not self.over.done():
+            self.rpc.send_item((_protocol.GONE,), None if error is None else packed_error(error))
             self.over.set_result(None)
 
     # --- the rest ---
