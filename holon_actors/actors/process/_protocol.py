@@ -30,6 +30,7 @@ RESUME: Final = 24  # resume the instance as it is
 RETIRE: Final = 25  # the error; end the instance, as a new one will replace it
 FINISH: Final = 26  # stop the actor in an orderly way
 CANCEL: Final = 27  # stop the actor, and cancel its handler
+INTERRUPT: Final = 28  # cancel its handler, and keep the actor. DONE follows
 LOG_LEVELS: Final = 29  # the levels of the loggers, pickled
 HANDLE_PACKED: Final = 30  # as HANDLE, for a signal or event, by `event_codec`. It is no ask
 EVENT: Final = 31  # an event that SUBSCRIBE has asked for, by `event_codec`

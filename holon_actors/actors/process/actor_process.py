@@ -18,8 +18,9 @@ from holon_transports import Buffer, CodecError
 
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel._shutdown_limit import GRACE_S
 from holon_actors.actors.kernel.envelopes import OwnSource
-from holon_actors.actors.kernel.reasons import CODEC, STOPPED
+from holon_actors.actors.kernel.reasons import CODEC, KILLED, STOPPED
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.error_codec import packed_error, unpacked_error
@@ -63,6 +64,8 @@ class ActorProcess:
         self._has_started = False  # the `started` or `restarted` hook has succeeded
         self.ended = False
         self._killed = False
+        self._is_cancelled = False  # CANCEL was sent
+        self._is_handler_overdue = False  # it was cancelled at its time limit, and still runs
         self._end_awaited = False  # `_until_gone` awaits the end
         self._failure: BaseException | None = None  # the last error of the actor
         self._protocol_error: Exception | None = None
@@ -152,7 +155,10 @@ class ActorProcess:
         except asyncio.CancelledError:
             if turn.done() and not turn.cancelled():
                 turn.exception()  # the result is not needed any more
-            self._cancel()
+            if self._cell._uncommon().cancelled is asyncio.current_task():
+                self._cancel_overdue(is_running=turn.cancelled())
+            else:
+                self._cancel()
             raise
         finally:
             self._handling = self._span = None
@@ -209,12 +215,30 @@ class ActorProcess:
         """Cancel the handler and stop the actor. If the process does not react, it gets TERM and
         then KILL.
         """
-        if not self.ended and not self._killed:
-            self._killed = True
+        if not (self.ended or self._killed or self._is_cancelled):
+            self._killed = self._is_cancelled = True
             self.rpc.send_item((_protocol.CANCEL,))
             self._later(_CANCEL_S, self._terminate)
 
+    def _cancel_overdue(self, *, is_running: bool) -> None:
+        """Cancel a handler whose shutdown time is over. If it reacts, the process stays for the
+        last hook, which has its own time.
+        """
+        if self.ended or self._killed:
+            return
+        self._is_cancelled = self._cell._reason == KILLED
+        self.rpc.send_item((_protocol.CANCEL if self._is_cancelled else _protocol.INTERRUPT,))
+        if is_running:
+            self._is_handler_overdue = True
+            self._later(GRACE_S, self._terminate)
+
+    def _handler_finished(self) -> None:
+        if self._is_handler_overdue and not self._killed and self._timer is not None:
+            self._timer.cancel()
+        self._is_handler_overdue = False
+
     def _terminate(self) -> None:
+        self._killed = True
         self._signal(signal.SIGTERM)
         self._later(_TERM_S, self.kill)
 
@@ -318,6 +342,7 @@ class ActorProcess:
             self._started.set_result(None)
 
     def _on_done(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        self._handler_finished()
         turn = self._handling
         if turn is None or turn.done() or item[1] != self._number:
             return
@@ -363,6 +388,7 @@ class ActorProcess:
 
     def _interrupt(self) -> None:
         """Note that the handler of the present message was not started, and will not be."""
+        self._handler_finished()
         if self._handling is not None and not self._handling.done():
             self._handling.set_result(False)
 

@@ -23,6 +23,7 @@ from holon_transports import Buffer, CodecError
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._current_system import enter_system
 from holon_actors.actors.kernel._gate import BUSY, SIGNALS, WAITING
+from holon_actors.actors.kernel._shutdown_limit import cancel_task
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import leave_instance
 from holon_actors.actors.kernel.address import Address
@@ -136,6 +137,7 @@ class _ActorRunner:
                 _protocol.RETIRE: self._on_retire,
                 _protocol.FINISH: self._on_finish,
                 _protocol.CANCEL: self._on_cancel,
+                _protocol.INTERRUPT: self._on_interrupt,
                 _protocol.LOG_LEVELS: self._on_log_levels,
             }
         )
@@ -344,6 +346,10 @@ class _ActorRunner:
 
     def _on_cancel(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._end(lambda: _lifecycle.kill(self._cell))
+
+    def _on_interrupt(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        if self._number is not None and self._cell._task is not None:
+            cancel_task(self._cell)
 
     def _end(self, order: Callable[[], None]) -> None:
         self._end_ordered = True
