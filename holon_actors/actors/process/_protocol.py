@@ -20,6 +20,7 @@ KILL: Final = 6  # target
 WATCH: Final = 7  # target, watch; or 0 for the actor itself
 UNWATCH: Final = 8  # watch; or 0 and target
 ENDED: Final = 9  # watch, reason
+TELL_EVENT: Final = 10  # target, sender; an event, by `event_codec`
 
 # To the process, about its actor. The first message, before all items, is the pickled start
 # settings.

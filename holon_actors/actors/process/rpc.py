@@ -23,12 +23,15 @@ from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import WAITING
 from holon_actors.actors.kernel._ordering import note_request
+from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.asker_proxy import ProcessAskerProxy
 from holon_actors.actors.process.error_codec import packed_error, unpacked_error
+from holon_actors.actors.process.event_codec import packed_event, unpacked_event
 from holon_actors.actors.process.watches import ProcessWatches
 from holon_actors.trace_context import TraceContext, current_trace
 
@@ -75,6 +78,7 @@ class RpcConnection:
         self.watches = ProcessWatches(self)
         self.handlers: dict[int, Handler] = {
             _protocol.TELL: self._tell,
+            _protocol.TELL_EVENT: self._tell_event,
             _protocol.ASK: self._ask,
             _protocol.SEND: self._send,
             _protocol.ANSWER: self._answer,
@@ -126,8 +130,12 @@ class RpcConnection:
         if self.is_full:
             self.system.dead_letter(message, sender, ref, LINK_FULL)
             return
+        # Holon's own events are not messages of the codec.
+        is_event = isinstance(message, ActorEvent) and is_of_holon(type(message))
+        kind = _protocol.TELL_EVENT if is_event else _protocol.TELL
         try:
-            self.send_item((_protocol.TELL, text_of(ref), text_or_none(sender)), message)
+            value = packed_event(message) if is_event else message
+            self.send_item((kind, text_of(ref), text_or_none(sender)), value)
         except CodecError:
             self.system.dead_letter(message, sender, ref, CODEC)
 
@@ -205,6 +213,15 @@ class RpcConnection:
             self.system.dead_letter(error, sender, ref, CODEC)
         else:
             ref.tell(message, sender)
+
+    def _tell_event(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        ref, sender = self.ref_of(item[1]), self.ref_or_none(item[2])
+        try:
+            event = unpacked_event(self.value(item, buffers))
+        except Exception as error:  # noqa: BLE001  # user code may run while a field is unpickled
+            self.system.dead_letter(error, sender, ref, CODEC)
+        else:
+            ref.tell(event, sender)
 
     def _ask(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, source, number, limit_s, _, _ = item
