@@ -425,6 +425,17 @@ class Cell(CellBase):
         """Cancel the task that the actor is BUSY with."""
         self._task.cancel()
 
+    def _reject_vain_requests(self) -> None:
+        """Fail the `ask` and `send` calls of a thread or a process that `is_in_vain` applies to."""
+
+    def _starts_children_elsewhere(self) -> bool:
+        """Return whether this is a `Supervisor` in a process, whose children are not ready."""
+        return False
+
+    def _has_pipes(self) -> bool:
+        """Return whether work of `pipe_to_self` is running."""
+        return bool(self._uncommon().pipes)
+
     def _shutdown_of_class(self) -> float | None:
         """Return the `shutdown` option of the actor's class."""
         return self._cls._shutdown_s

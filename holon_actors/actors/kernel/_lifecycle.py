@@ -473,6 +473,7 @@ def limit_if_ending(cell: Cell) -> None:
     is_ending = cell._reason is not None or (rare is not None and rare.phase is Phase.RETIRING)
     if is_ending and cell._gate & BUSY:
         _limit(cell)
+        cell._reject_vain_requests()
         if waits_in_vain(cell):
             cancel_task(cell)
 

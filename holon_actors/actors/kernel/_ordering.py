@@ -25,7 +25,7 @@ from holon_actors.actors.kernel._state import State
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = ["OrderedRestart", "is_ready", "note_request", "waits_in_vain"]
+__all__ = ["OrderedRestart", "is_in_vain", "is_ready", "note_request", "waits_in_vain"]
 
 
 class OrderedRestart:
@@ -133,7 +133,8 @@ def _may_start(cell: Cell) -> bool:
 
 
 def _is_running(cell: Cell) -> bool:
-    return cell._state is State.RUNNING and cell._uncommon().restart is None
+    is_running = cell._state is State.RUNNING and cell._uncommon().restart is None
+    return is_running and not cell._starts_children_elsewhere()
 
 
 def is_ready(cell: Cell) -> bool:
@@ -162,10 +163,12 @@ def waits_in_vain(cell: Cell) -> bool:
     """Return whether the handler of an actor that is to stop waits in `ask` or `send` for an actor
     that continues only afterwards.
     """
-    target = cell._awaited
-    if target is None or not _restarts_with(cell, target):
-        return False
-    return target._state is not State.RUNNING
+    return cell._awaited is not None and is_in_vain(cell, cell._awaited)
+
+
+def is_in_vain(cell: Cell, target: Cell) -> bool:
+    """Return whether `target` continues only after the instance of `cell` has stopped."""
+    return _restarts_with(cell, target) and target._state is not State.RUNNING
 
 
 def note_request(target: Cell, sender: Any) -> None:

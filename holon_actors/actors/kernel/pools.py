@@ -92,7 +92,7 @@ class _Worker:
         rare = cell._uncommon()
         if cell.load or cell._gate & BUSY or rare.stash or rare.deferred or rare.senders:
             return False
-        return not rare.pipes or now - self.removed_at >= DEFAULT_S
+        return not cell._has_pipes() or now - self.removed_at >= DEFAULT_S
 
 
 class _Removal:
