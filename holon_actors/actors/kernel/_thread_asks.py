@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, AskTimeout
 from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel._running import running_cell
 from holon_actors.actors.kernel.construction import release_loop
 
 if TYPE_CHECKING:
@@ -141,6 +142,9 @@ def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limi
     """Ask an actor of this system, and block the thread until the answer arrives."""
     release_loop()
     asking = BlockedAsk()
+    caller = running_cell(cell.system)
+    if caller is not None:
+        cell.system._threads.blocked_asks[caller] = (cell, asking)
     try:
         post_ask(cell, message, sender, asking)  # a Ctrl-C may come before it returns
         return asking.wait(limit_s)
@@ -148,6 +152,8 @@ def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limi
         status = cell._status()
         raise AskTimeout(cell.address, type(message).__name__, limit_s, *status) from None
     finally:
+        if caller is not None:
+            cell.system._threads.blocked_asks.pop(caller, None)
         if not asking.done():
             cell.system._on_loop(asking.give_up)
 

@@ -24,9 +24,11 @@ from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._handling import conclude, exited, failed
+from holon_actors.actors.kernel._ordering import is_in_vain
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._running import call_as
 from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel._thread_asks import BlockedAsk
 from holon_actors.actors.kernel.construction import Construction
 from holon_actors.actors.kernel.envelopes import Envelope, is_own_message, opened
 
@@ -59,7 +61,7 @@ class _Worker(pykka.ThreadingActor):
 class Threads:
     """The threads of one system's actors."""
 
-    __slots__ = ("_alive", "_changed", "_ending")
+    __slots__ = ("_alive", "_changed", "_ending", "blocked_asks")
 
     def __init__(self) -> None:
         self._ending: deque[threading.Thread] = deque(
@@ -67,6 +69,8 @@ class Threads:
         )  # only the latest can still be running
         self._alive: dict[threading.Thread, str] = {}
         self._changed: Callable[[], object] | None = None
+        # For each actor that waits in `ask_blocking`: the actor that it has asked, and the ask.
+        self.blocked_asks: dict[Cell, tuple[Cell, BlockedAsk]] = {}
 
     def start(self, path: str) -> Any:
         """Start a thread for the actor at `path`."""
@@ -205,6 +209,13 @@ class ThreadCell(Cell):
             self._task.cancel()
         else:
             super()._cancel_task()
+
+    def _reject_vain_requests(self) -> None:
+        blocked = self.system._threads.blocked_asks.get(self)
+        if blocked is not None:
+            target, asking = blocked
+            if is_in_vain(self, target) and not asking.done():
+                asking.set_exception(target._restarted_error())
 
     def _abandon_thread(self) -> None:
         """End the wait for the thread after a kill or a time limit. It may continue to run."""

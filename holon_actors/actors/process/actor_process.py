@@ -19,6 +19,7 @@ from holon_transports import Buffer, CodecError
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._shutdown_limit import GRACE_S
+from holon_actors.actors.kernel._termination import release_callers
 from holon_actors.actors.kernel.envelopes import OwnSource
 from holon_actors.actors.kernel.reasons import CODEC, KILLED, STOPPED
 from holon_actors.actors.kernel.signals import Terminated
@@ -176,12 +177,15 @@ class ActorProcess:
     async def retire(self, error: BaseException) -> None:
         """End the process, as a new one will replace it. Raises the error of the actor's hook."""
         if not self.ended:
+            self.rpc.reject_vain_requests()  # those of its children
             own = error is self._failure
             self.rpc.send_item((_protocol.RETIRE,), None if own else packed_error(error))
         await self._until_gone()
 
     async def finish(self, *, killed: bool) -> None:
         """Stop the actor, and then end the process. Raises the error of the actor's hook."""
+        release_callers(self._cell)  # its children may be among them
+        self.rpc.reject_vain_requests()
         if killed:
             self._cancel()
         else:

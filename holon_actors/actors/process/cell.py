@@ -113,6 +113,10 @@ class ProcessCell(Cell):
     def _is_above(self, ref: ActorRef[Any]) -> bool:
         return isinstance(ref, ProcessRef) and ref.path.startswith(f"{self.path}/")
 
+    def _reject_vain_requests(self) -> None:
+        if self.child is not None:
+            self.child.rpc.reject_vain_requests()
+
     def _shutdown_of_class(self) -> float | None:
         return self._shutdown_s
 

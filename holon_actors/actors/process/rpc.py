@@ -22,7 +22,8 @@ from holon_transports.codec import Decoder, Encoder, Limits
 from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import WAITING
-from holon_actors.actors.kernel._ordering import note_request
+from holon_actors.actors.kernel._ordering import is_in_vain, note_request
+from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import ActorEvent
@@ -95,6 +96,8 @@ class RpcConnection:
         self._encoder = Encoder(LIMITS, reference=(ActorRef, text_of))
         self._decoder = Decoder(LIMITS, resolve=self.ref_of)
         self._serving: dict[int, asyncio.Task[None] | None] = {}
+        # The actors for which an `ask` or `send` of the other process waits, by its number.
+        self._awaited: dict[int, Cell] = {}
 
     # --- out ---
 
@@ -232,13 +235,15 @@ class RpcConnection:
             self.fail(number, error)
             return
         limit = math.inf if limit_s is None else limit_s
-        self.serve(number, self._asked(ref, message, limit, sender))
+        self._serve_request(number, ref, self._asked(ref, message, limit, sender))
 
     async def _asked(
         self, ref: ActorRef[Any], message: Any, limit_s: float, sender: ActorRef[Any] | None
     ) -> Any:
         if isinstance(ref, Cell) and ref._gate & WAITING:
-            note_request(ref, sender or self.served_cell)
+            if sender is not ref and self._is_in_vain(ref):  # else it is an `AskDeadlock`
+                raise ref._restarted_error()
+            note_request(ref, self.served_cell or sender)
         return await ref.ask(message, limit_s, sender=sender)
 
     def _send(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
@@ -249,7 +254,36 @@ class RpcConnection:
         except CodecError as error:
             self.fail(number, error)
             return
-        self.serve(number, ref.send(message, sender))
+        self._serve_request(number, ref, ref.send(message, sender))
+
+    def _serve_request(
+        self, number: int, target: ActorRef[Any], work: Coroutine[Any, Any, Any]
+    ) -> None:
+        self.serve(number, work)
+        if number in self._serving and isinstance(target, Cell):
+            self._awaited[number] = target
+            self._reject_if_in_vain(number, target)
+
+    def reject_vain_requests(self) -> None:
+        """Fail the requests of a process that is to stop, if they wait for an actor that continues
+        only afterwards.
+        """
+        for number, target in tuple(self._awaited.items()):
+            self._reject_if_in_vain(number, target)
+
+    def _reject_if_in_vain(self, number: int, target: Cell) -> None:
+        task = self._serving.get(number)
+        if task is not None and self._is_in_vain(target):
+            del self._awaited[number]
+            task.cancel()
+            self.fail(number, target._restarted_error())
+
+    def _is_in_vain(self, target: Cell) -> bool:
+        cell = self.served_cell
+        if cell is None or not target._gate & WAITING:
+            return False
+        is_ending = cell._reason is not None or cell._uncommon().phase is Phase.RETIRING
+        return is_ending and is_in_vain(cell, target)
 
     def serve(self, number: int, work: Coroutine[Any, Any, Any]) -> None:
         """Run a coroutine, and send its result or error as the reply to a request."""
@@ -273,6 +307,7 @@ class RpcConnection:
             answer.set_exception(error)
         finally:
             self._serving.pop(number, None)
+            self._awaited.pop(number, None)
 
     def _answer(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         pending = self._pending(item[1])
