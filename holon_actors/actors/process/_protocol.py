@@ -37,7 +37,8 @@ HANDLE_PACKED: Final = 30  # as HANDLE, for a signal or event, by `event_codec`.
 EVENT: Final = 31  # an event that SUBSCRIBE has asked for, by `event_codec`
 
 # From the process, about its actor.
-READY: Final = 40  # the actor was built and has started
+READY: Final = 40  # the actor was built and has started; whether its children are ready too
+CHILDREN_READY: Final = 55  # the children of a `Supervisor` have become ready
 DONE: Final = 41  # number; None, or the error of its handler, pickled
 STASH: Final = 44  # number
 UNSTASH: Final = 45

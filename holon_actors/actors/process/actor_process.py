@@ -63,6 +63,7 @@ class ActorProcess:
         self.pid: int | None = None
         self.built = False  # the actor's constructor has succeeded
         self._has_started = False  # the `started` or `restarted` hook has succeeded
+        self.starts_children = False  # it is a `Supervisor` whose children are not ready
         self.ended = False
         self._killed = False
         self._is_cancelled = False  # CANCEL was sent
@@ -92,6 +93,7 @@ class ActorProcess:
         self.rpc.handlers.update(
             {
                 _protocol.READY: self._on_ready,
+                _protocol.CHILDREN_READY: self._on_children_ready,
                 _protocol.DONE: self._on_done,
                 _protocol.OWN: self._on_own,
                 _protocol.STASH: self._on_stash,
@@ -341,9 +343,14 @@ class ActorProcess:
 
     def _on_ready(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self.built = True
+        self.starts_children = not item[1]
         if not self._started.done():
             self._has_started = True
             self._started.set_result(None)
+
+    def _on_children_ready(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        self.starts_children = False
+        self._cell._uncommon().notify_observers()
 
     def _on_done(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._handler_finished()

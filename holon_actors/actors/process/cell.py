@@ -117,6 +117,9 @@ class ProcessCell(Cell):
         if self.child is not None:
             self.child.rpc.reject_vain_requests()
 
+    def _starts_children_elsewhere(self) -> bool:
+        return self.child is not None and self.child.starts_children
+
     def _shutdown_of_class(self) -> float | None:
         return self._shutdown_s
 

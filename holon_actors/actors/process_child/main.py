@@ -21,8 +21,10 @@ from typing import Any
 from holon_transports import Buffer, CodecError
 
 from holon_actors.actors.kernel import _lifecycle, _steps
+from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._current_system import enter_system
 from holon_actors.actors.kernel._gate import BUSY, SIGNALS, WAITING
+from holon_actors.actors.kernel._ordering import is_ready
 from holon_actors.actors.kernel._shutdown_limit import cancel_task
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import leave_instance
@@ -196,7 +198,16 @@ class _ActorRunner:
             _lifecycle.fail(cell, error)
         else:
             cell._become(State.RUNNING)
-            self.rpc.send_item((_protocol.READY,))
+            self.rpc.send_item((_protocol.READY, is_ready(cell)))
+            if not is_ready(cell):
+                self._system._start_task(self._report_children_ready())
+
+    async def _report_children_ready(self) -> None:
+        while (starting := _first_not_ready(self._cell)) is not None:
+            changed = self._system.loop.create_future()
+            starting._uncommon().observers += (changed,)
+            await changed
+        self.rpc.send_item((_protocol.CHILDREN_READY,))
 
     # --- messages ---
 
@@ -399,6 +410,15 @@ class _ActorRunner:
             self.rpc.send_item(header, message)
         except CodecError:
             self.rpc.send_item(header, repr(message)[:_REPR_CHARS])
+
+
+def _first_not_ready(cell: Cell) -> Cell | None:
+    """Return the actor that keeps `cell` from being ready: a descendant, or `cell` itself."""
+    children = cell._ordered_children() if cell._cls._orders_children else ()
+    for child in children:
+        if (found := _first_not_ready(child)) is not None:
+            return found
+    return None if is_ready(cell) else cell
 
 
 def adopt(settings: dict[str, Any]) -> None:
