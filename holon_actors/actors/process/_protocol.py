@@ -50,4 +50,5 @@ CALL: Final = 51  # number, name; the arguments of a call of the system, pickled
 OWN_ENDED: Final = 53  # target, reason: it watches an actor of its process. NOTICE follows in turn
 SUBSCRIBE: Final = 52  # the event classes to send, pickled
 LOGGED: Final = 50  # log records were sent, over their own socket, before the next item
+PIPES: Final = 56  # whether work of `pipe_to_self` is running
 OWN: Final = 54  # the number of a periodic timer, or 0; the message of a timer or pipe of the actor

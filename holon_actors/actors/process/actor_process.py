@@ -64,6 +64,7 @@ class ActorProcess:
         self.built = False  # the actor's constructor has succeeded
         self._has_started = False  # the `started` or `restarted` hook has succeeded
         self.starts_children = False  # it is a `Supervisor` whose children are not ready
+        self.has_pipes = False
         self.ended = False
         self._killed = False
         self._is_cancelled = False  # CANCEL was sent
@@ -96,6 +97,7 @@ class ActorProcess:
                 _protocol.CHILDREN_READY: self._on_children_ready,
                 _protocol.DONE: self._on_done,
                 _protocol.OWN: self._on_own,
+                _protocol.PIPES: self._on_pipes,
                 _protocol.STASH: self._on_stash,
                 _protocol.UNSTASH: self._on_unstash,
                 _protocol.FAILED: self._on_failed,
@@ -380,6 +382,9 @@ class ActorProcess:
             self._timers = {key: each for key, each in self._timers.items() if each.is_queued}
             source = self._timers.setdefault(number, source)
         self._cell._post_own(message, source)
+
+    def _on_pipes(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        self.has_pipes = item[1]
 
     def _on_unstash(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._cell._unstash()

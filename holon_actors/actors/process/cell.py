@@ -120,6 +120,9 @@ class ProcessCell(Cell):
     def _starts_children_elsewhere(self) -> bool:
         return self.child is not None and self.child.starts_children
 
+    def _has_pipes(self) -> bool:
+        return self.child is not None and self.child.has_pipes
+
     def _shutdown_of_class(self) -> float | None:
         return self._shutdown_s
 

@@ -99,6 +99,7 @@ class _ActorRunner:
         # The last error, and the message that has caused it.
         self._failure: tuple[BaseException | None, Any] = (None, None)
         self._reported: BaseException | None = None
+        self._has_pipes = False  # as last reported
         self._end_ordered = False  # the parent process has ordered the end
         self._leaving: asyncio.Task[None] | None = None
 
@@ -198,6 +199,7 @@ class _ActorRunner:
             _lifecycle.fail(cell, error)
         else:
             cell._become(State.RUNNING)
+            self._report_pipes()
             self.rpc.send_item((_protocol.READY, is_ready(cell)))
             if not is_ready(cell):
                 self._system._start_task(self._report_children_ready())
@@ -264,6 +266,7 @@ class _ActorRunner:
 
     def settled(self) -> None:
         """Report the present message as handled, if it is. See `ParentConnection`."""
+        self._report_pipes()
         number = self._number
         if number is None or not self._begun or self._cell._gate & BUSY:
             return
@@ -277,6 +280,14 @@ class _ActorRunner:
         """True if the message that the parent process waits for has left the mailbox here."""
         cell = self._cell
         return not (cell._queue or cell._first is not None or cell._gate & SIGNALS)
+
+    def _report_pipes(self) -> None:
+        """Report whether pipes are running, as a pool keeps a removed worker for them."""
+        pipes = self._cell._uncommon().pipes
+        has_pipes = bool(pipes) and not all(pipe.done() for pipe in pipes)
+        if has_pipes != self._has_pipes:
+            self._has_pipes = has_pipes
+            self.rpc.send_item((_protocol.PIPES, has_pipes))
 
     def _report_stash(self) -> None:
         """Report that the present message was stashed. The stash is in the parent process."""
