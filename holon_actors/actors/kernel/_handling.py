@@ -42,6 +42,8 @@ def conclude(cell: Cell, item: Any, result: Any) -> None:
             cell._task = task
             if cell._gate & CONTROL:
                 _lifecycle.limit_if_ending(cell)
+        elif cell._queue:
+            cell.end_batch()  # the turn runs in a context that the task's copy has replaced
     else:
         reply(cell, enveloped(item), result)
 

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, WAITING
-from holon_actors.actors.kernel._ordering import OrderedRestart, waits_in_vain
+from holon_actors.actors.kernel._ordering import OrderedRestart, continue_awaited, waits_in_vain
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._shutdown_limit import (
@@ -141,16 +141,14 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
     if directive is Directive.RESUME and cell._actor is None:
         # The constructor of the new instance raised, so there is no instance to resume.
         directive = Directive.STOP
+    elif directive is Directive.RESUME and rare.has_abandoned_code:
+        directive = Directive.RESTART  # or the instance would run two handlers at once
     _report(cell, error, message, directive)
     match directive:
         case Directive.RESUME:
             resume(cell)
         case Directive.RESTART:
-            rare.cause = (error, message)
-            siblings = (
-                (cell,) if parent._policy.restarts_only_the_failed else parent._ordered_children()
-            )
-            restart_group(siblings, cell, error, decision.delay_s)
+            _restart_failed(cell, error, message, decision.delay_s)
         case Directive.STOP:
             if not parent._uncommon().stops_children:
                 parent._signal(ChildFailed(cell, error))
@@ -158,6 +156,14 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
             stop(cell, FAILED)
         case Directive.ESCALATE:
             _escalate(cell, parent, error)
+
+
+def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: float) -> None:
+    parent = cell._parent
+    assert parent is not None
+    cell._uncommon().cause = (error, message)
+    siblings = (cell,) if parent._policy.restarts_only_the_failed else parent._ordered_children()
+    restart_group(siblings, cell, error, delay_s)
 
 
 def _decide(cell: Cell, parent: Cell, error: BaseException) -> FailureDecision:
@@ -187,6 +193,8 @@ def resume(cell: Cell) -> None:
             rare.escalated = False
             if child._actor is None:  # no instance to resume, as in `fail`
                 stop(child, FAILED)
+            elif rare.has_abandoned_code and rare.error is not None:
+                _restart_failed(child, rare.error, None, 0.0)
             else:
                 rare.error = None
                 resume(child)
@@ -209,6 +217,8 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
     if parent._parent is None:
         stop(cell, FAILED)  # there is no supervisor above the top-level actors
         return
+    if parent._uncommon().phase is not Phase.ACTIVE:
+        return  # the parent restarts anyway
     parent._uncommon().escalated_children += (cell,)
     if parent._gate & BUSY:
         due(parent, partial(_fail_for, parent, cell, error))
@@ -237,15 +247,31 @@ def restart_group(
 ) -> None:
     """Restart the siblings that the strategy restarts with `failed`. Temporary ones stop."""
     assert failed._parent is not None
+    affected = set(failed._parent._policy.affected(siblings, failed))
     cells = [
         cell
-        for cell in failed._parent._policy.affected(siblings, failed)
-        if cell._state is not State.STOPPED
+        for cell in siblings
+        if cell._state is not State.STOPPED and (cell in affected or _waits_for_its_turn(cell))
     ]
+    if not cells:
+        return
     for cell in cells:
         rare = cell._uncommon()
         rare.cause = rare.cause or (error, None)
-    restart(cells, delay_s)
+    earlier = [cell for cell in siblings[: siblings.index(cells[0])] if cell.is_alive]
+    is_listed = failed._parent._cls._orders_children
+    restart(cells, delay_s, after=earlier[-1] if earlier and is_listed else None)
+
+
+def _waits_for_its_turn(cell: Cell) -> bool:
+    """Return whether an actor waits in an earlier ordered start. It joins the next restart of its
+    siblings, so that there is one order.
+    """
+    rare = cell._rare
+    if rare is None or rare.restart is None:
+        return False
+    assert cell._parent is not None
+    return rare.is_new or not cell._parent._policy.restarts_only_the_failed
 
 
 def restart(cells: Sequence[Cell], delay_s: float = 0.0, *, after: Cell | None = None) -> None:
@@ -390,6 +416,8 @@ def abandon(root: Cell) -> None:
         return  # ends by itself, now that its children are gone
     if root._current is not None:
         reject(opened(root._current)[2], ActorStopped(root.address, KILLED))
+    if isinstance(root._task, asyncio.Task):
+        root.system._abandon_task(root._task)
     if root.is_alive:
         root._become(State.STOPPING)
     finish(root)
@@ -473,6 +501,7 @@ def limit_if_ending(cell: Cell) -> None:
     is_ending = cell._reason is not None or (rare is not None and rare.phase is Phase.RETIRING)
     if is_ending and cell._gate & BUSY:
         _limit(cell)
+        continue_awaited(cell)
         cell._reject_vain_requests()
         if waits_in_vain(cell):
             cancel_task(cell)
@@ -500,7 +529,10 @@ def _overdue(cell: Cell) -> None:
     rare = cell._uncommon()
     rare.shutdown_timer = None
     seconds = shutdown_s(cell)
-    if seconds == math.inf or (rare.stops_children and rare.shutdown_s is None):
+    was_cancelled = cell._task is not None and cell._task is rare.cancelled
+    if rare.stops_children and rare.shutdown_s is None:
+        return  # its children have their own limits
+    if seconds == math.inf and not was_cancelled:
         return
     rare.is_overdue = True
     log = cell.system._log
@@ -509,7 +541,8 @@ def _overdue(cell: Cell) -> None:
             log.stop_overdue(cell, f"has not stopped within {seconds:g} s: its children are killed")
         for child in _children(cell):
             kill(child)
-    elif cell._task is not None and cell._task is rare.cancelled:
+            _limit_killed(child)
+    elif was_cancelled:
         log.stop_overdue(cell, "has ignored a cancellation: its handler or hook is abandoned")
         abandon_task(cell)
         if cell._state is State.STOPPING:
@@ -525,3 +558,18 @@ def _overdue(cell: Cell) -> None:
         else:
             rare.cancelled = cell._task
             kill(cell)
+            for child in _children(cell):
+                _limit_killed(child)
+
+
+def _limit_killed(cell: Cell) -> None:
+    """Abandon the code of a subtree that an ancestor's time limit has killed, if it still runs a
+    moment later. Its own limits may be much longer.
+    """
+    for child in _children(cell):
+        _limit_killed(child)
+    rare = cell._uncommon()
+    if cell._task is not None and cell._task is not rare.cancelled and not rare.stops_children:
+        rare.cancelled = cell._task
+        rare.is_overdue = True
+        set_timer(cell, GRACE_S, _overdue)

@@ -25,7 +25,14 @@ from holon_actors.actors.kernel._state import State
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = ["OrderedRestart", "is_in_vain", "is_ready", "note_request", "waits_in_vain"]
+__all__ = [
+    "OrderedRestart",
+    "continue_awaited",
+    "is_in_vain",
+    "is_ready",
+    "note_request",
+    "waits_in_vain",
+]
 
 
 class OrderedRestart:
@@ -42,7 +49,7 @@ class OrderedRestart:
         system = cells[0].system
         self._cells = cells
         self._loop = system.loop
-        self._start_at = self._loop.time() + delay_s if delay_s > 0 else None
+        self._start_at = self._loop.time() + delay_s
         self._retire = retire
         self._start = start
         self._take_over()
@@ -54,6 +61,8 @@ class OrderedRestart:
         may_pause = True
         for cell in reversed(self._cells):
             rare = cell._uncommon()
+            if rare.restart is not None:  # its backoff still applies
+                self._start_at = max(self._start_at, rare.restart._start_at)
             rare.restart = self
             rare.notify_observers()
             if may_pause or cell._state is not State.RUNNING:
@@ -72,7 +81,7 @@ class OrderedRestart:
             if self._has_old_instance(cell):
                 self._retire(cell)
                 await self._wait_while(cell, self._has_old_instance)
-        if self._start_at is not None:
+        if self._start_at > self._loop.time():
             for cell in self._cells:
                 if not await self._wait_while(cell, self._owns, self._start_at):
                     break
@@ -90,9 +99,12 @@ class OrderedRestart:
         assert cell._parent is not None
         timeout_s = cell._parent._uncommon().start_timeout_s
         is_awaited = partial(self._delays, following)
+        rare = cell._uncommon()
+        generation = rare.generation
         if not await self._wait_while(cell, is_awaited, self._loop.time() + timeout_s):
             cell.system._log.start_overdue(cell, f"is not ready after {timeout_s:g} s")
-            cell._uncommon().is_start_overdue = True
+            if rare.generation == generation:  # a newer instance has not had its time yet
+                rare.is_start_overdue = True
         if cell._cls._orders_children:
             for child in cell._ordered_children():
                 await self._wait_until_ready(child, following)
@@ -129,7 +141,12 @@ class OrderedRestart:
 
 def _may_start(cell: Cell) -> bool:
     """Return False for an actor that stops, or that an ancestor is about to stop."""
-    return not any(each._reason or each._uncommon().stops_children for each in _line(cell))
+    for each in _line(cell):
+        if each._gate & BUSY and each._current is not None:
+            return True  # this ancestor first finishes its handler, which may need the actor
+        if each._reason or each._uncommon().stops_children:
+            return False
+    return True
 
 
 def _is_running(cell: Cell) -> bool:
@@ -169,6 +186,15 @@ def waits_in_vain(cell: Cell) -> bool:
 def is_in_vain(cell: Cell, target: Cell) -> bool:
     """Return whether `target` continues only after the instance of `cell` has stopped."""
     return _restarts_with(cell, target) and target._state is not State.RUNNING
+
+
+def continue_awaited(cell: Cell) -> None:
+    """Let a healthy actor handle messages until its turn to stop, if the handler of one that stops
+    before it already waits for it.
+    """
+    target = cell._awaited
+    if target is not None and _restarts_with(cell, target) and target._state is State.RUNNING:
+        _continue(target)
 
 
 def note_request(target: Cell, sender: Any) -> None:

@@ -179,10 +179,10 @@ def release_callers(cell: Cell) -> None:
     may be among the callers, and it waits for them.
     """
     ended = cell._ended_error()
-    for item in tuple(cell._queue or ()):
+    rare = cell._uncommon()
+    for item in (*rare.stash, *(cell._queue or ())):
         if (answer := opened(item)[2]) is not None:
             reject_anywhere(cell.system, answer, ended)
-    rare = cell._uncommon()
     for turn in rare.senders:
         _resolve(turn)
 

@@ -25,7 +25,13 @@ from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND, STOPPED, UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
-from holon_actors.actors.kernel.signals import PipeFailed, Signal
+from holon_actors.actors.kernel.signals import (
+    ChildFailed,
+    PipeFailed,
+    ReceiveTimeout,
+    Signal,
+    Terminated,
+)
 from holon_actors.actors.kernel.supervision import Strategy, check_shutdown
 from holon_actors.actors.kernel.timers import ReceiveTimer, Timer
 
@@ -208,9 +214,12 @@ class Actor:
         """
         cell = self._cell
         envelope = self._current("stash")
+        rare = cell._uncommon()
         if is_own_message(cell._current):
             envelope = cell._current  # so that it ends with this instance, also from the stash
-        rare = cell._uncommon()
+        elif envelope[2] is None and _is_own_signal(cell, envelope[0]):
+            own: Any = (*envelope, OwnSource(rare.generation))
+            envelope = own
         capacity = capacity_of(cell._queue)
         if capacity is not None and len(rare.stash) >= capacity:
             raise MailboxFull(cell.address, capacity, "stash")
@@ -375,6 +384,13 @@ class Actor:
         task = cell.system._start_task(pipe())
         pipes[task] = None
         task.add_done_callback(lambda done: pipes.pop(done, None))
+
+
+def _is_own_signal(cell: Cell, message: Any) -> bool:
+    """Return whether a message is a signal about something that the instance owns."""
+    if isinstance(message, Terminated | ChildFailed):
+        return cell._is_above(message.ref)
+    return isinstance(message, PipeFailed | ReceiveTimeout)
 
 
 class _ActorLog(logging.LoggerAdapter[logging.Logger]):

@@ -45,6 +45,7 @@ __all__ = ["PoolRef", "spawn_pool"]
 M_contra = TypeVar("M_contra", contravariant=True)
 
 _IDLE_CHECK_S = 0.02  # between two checks of the workers that `resize` has removed
+_IDLE_CHECK_MAX_S = 1.0  # for one that stays busy
 _START_RETRY_S = 1.0  # for a worker that keeps failing to start while others run
 
 
@@ -74,13 +75,14 @@ class PoolRef(ActorRef[M_contra]):
 class _Worker:
     """A worker, with its name and load for `routing`."""
 
-    __slots__ = ("cell", "name", "over_limit_at", "removed_at")
+    __slots__ = ("cell", "name", "over_limit_at", "removed_at", "senders")
 
     def __init__(self, cell: Cell, name: str) -> None:
         self.cell = cell
         self.name = name
         self.over_limit_at = -math.inf  # when it last exceeded its restart limit
         self.removed_at = math.inf  # by `resize`
+        self.senders = 0  # calls of the pool's `send` that have not returned
 
     @property
     def load(self) -> int:
@@ -90,7 +92,9 @@ class _Worker:
         """Return whether a stop would lose nothing. A pipe may never finish, so it has a limit."""
         cell = self.cell
         rare = cell._uncommon()
-        if cell.load or cell._gate & BUSY or rare.stash or rare.deferred or rare.senders:
+        if cell.load or cell._gate & BUSY or rare.stash or rare.deferred:
+            return False
+        if self.senders or rare.senders:
             return False
         return not cell._has_pipes() or now - self.removed_at >= DEFAULT_S
 
@@ -194,7 +198,11 @@ class _PoolCell(Cell, PoolRef[Any]):
         for worker in chosen:
             # A broadcast may wait so long for one worker that another is removed meanwhile.
             if worker.cell.is_alive or worker.removed_at == math.inf:
-                await worker.cell.send(message, sender)
+                worker.senders += 1
+                try:
+                    await worker.cell.send(message, sender)
+                finally:
+                    worker.senders -= 1
 
     def _nobody_left(self) -> ActorStopped:
         return ActorStopped(self.address, self._reason or STOPPED, self._failure or self._error)
@@ -233,7 +241,7 @@ class _PoolCell(Cell, PoolRef[Any]):
             worker.removed_at = now
             self._removed[cell] = worker
         self._fill()
-        if self._removed and self._idle_check is None:
+        if self._removed:
             self._check_removed_later()
         return self._removal()
 
@@ -266,8 +274,12 @@ class _PoolCell(Cell, PoolRef[Any]):
 
     def _check_removed_later(self) -> None:
         system = self.system
+        if self._idle_check is not None:
+            self._idle_check.cancel()
+        waited_s = system.clock() - max(worker.removed_at for worker in self._removed.values())
+        delay_s = min(max(waited_s / 10, _IDLE_CHECK_S), _IDLE_CHECK_MAX_S)
         self._idle_check = system.loop.call_later(
-            _IDLE_CHECK_S, self._stop_idle_removed, context=system._context.copy()
+            delay_s, self._stop_idle_removed, context=system._context.copy()
         )
 
     def _stop_idle_removed(self) -> None:

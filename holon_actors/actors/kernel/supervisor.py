@@ -177,7 +177,8 @@ class Supervisor(Actor):
         )
         if not allowed:
             raise RestartsExhausted(ref.path, strategy.max_restarts, strategy.window, None)
-        if strategy.restarts_only_the_failed:
+        was_waiting = isinstance(ref, Cell) and ref._uncommon().is_new  # for its first start
+        if strategy.restarts_only_the_failed and not was_waiting:
             self._start(index, is_deferred=False)
             return
         new = self._start(index, is_deferred=True)
