@@ -1,0 +1,391 @@
+"""The actors of a random tree. They do what each message names, and report it to the referee."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from random import Random
+from typing import Any
+
+from holon_actors import (
+    Actor,
+    ActorError,
+    ActorEvent,
+    ActorRef,
+    Child,
+    ChildFailed,
+    Directive,
+    MailboxFull,
+    PipeFailed,
+    ReceiveTimeout,
+    Supervisor,
+    Terminated,
+)
+from tests.actors.trees.plans import DEFAULT_SHUTDOWN_S, Failure, Plan
+from tests.actors.trees.referee import Code, Instance, Job, Referee
+
+# Code that "never" returns does so at this time, long after every time limit.
+RELEASE_AT_S = 5_000.0
+
+# What a handler or hook does while it waits.
+WAITS = ["yield", "sleep", "slow failure", "hang", "ignore cancel", "ask", "send"]
+ACTIONS = [
+    *WAITS,
+    *["nothing", "fail", "fail", "fail", "timer", "periodic timer", "receive timeout", "pipe"],
+    *["watch", "defer", "stash", "stash signals", "unstash", "become", "tell", "stop"],
+]
+DELAYS_S = [0.0, 0.1, 0.5, 1.0, 3.0]
+
+VARIABLE: ContextVar[object] = ContextVar("variable", default=None)
+
+
+@dataclass(eq=False)
+class Own:
+    """The message of a timer or a pipe."""
+
+    owner: Instance
+    action: str
+
+
+@dataclass(eq=False)
+class Notice(ActorEvent):
+    """An event that all members subscribe to."""
+
+    readers: list[ActorRef[Any]]
+
+
+class World:
+    """What the actors of one run share. Each run leaves out some of the actions."""
+
+    def __init__(self, rng: Random, referee: Referee, actions: list[str] | None) -> None:
+        self.rng = rng
+        self.referee = referee
+        share = rng.choice([0.2, 0.7])
+        selected = [action for action in ACTIONS if rng.random() < share]
+        self.actions = actions or ["nothing", "fail", *selected]
+        self.directives = [rng.choice([Directive.RESTART, *Directive]) for _ in range(4)]
+        self.waits = ["yield", *(each for each in self.actions if each in WAITS)]
+        self.hook_fault_rate = rng.choice([0.0, 0.1, 0.3, 0.6])
+        self.faults_left = 25  # of hooks and signals, whose failures cause further ones
+        self.pool: ActorRef[Any] | None = None
+
+    @property
+    def is_calm(self) -> bool:
+        return self.referee.now() >= RELEASE_AT_S
+
+    def has_fault(self, rate: float) -> bool:
+        if self.is_calm or not self.faults_left or self.rng.random() >= rate:
+            return False
+        self.faults_left -= 1
+        return True
+
+    def failure(self, owner: Instance | None = None) -> Failure:
+        return Failure(self.rng.choice(self.directives), owner)
+
+    def any_actor(self) -> ActorRef[Any] | None:
+        """Return a living actor, which may have no instance yet."""
+        system = self.referee.system
+        paths = [actor.path for actor in system.snapshot()]
+        return system.lookup(self.rng.choice(paths)) if paths else None
+
+    def any_job(self, verb: str) -> Job | None:
+        target = self.any_actor()
+        if target is None:
+            return None
+        if target.path.startswith("/user/pool"):
+            target = self.pool or target
+        return self.referee.job(self.rng.choice(self.actions), target, verb)
+
+    async def call(self, job: Job, sender: ActorRef[Any] | None = None) -> None:
+        """Deliver a job with `ask` or `send`, without a timeout."""
+        job.is_awaited = True
+        try:
+            if job.verb == "ask":
+                reply = await job.target.ask(job, math.inf, sender=sender)
+                self.referee.require(reply is job, f"{job} gets the wrong reply {reply}")
+            else:
+                await job.target.send(job, sender)
+        except (ActorError, Failure) as error:
+            self.referee.call_failed(job, error)
+        except asyncio.CancelledError:
+            job.is_given_up = True
+            raise
+        finally:
+            job.is_awaited = False
+
+
+def spawn(parent: Any, world: World, plan: Plan) -> ActorRef[Any]:
+    options = {"name": plan.name, "mailbox": plan.mailbox, "supervision": plan.strategy}
+    return parent.spawn(_class_of(plan), world, plan, **options)
+
+
+def _class_of(plan: Plan) -> type[Actor]:
+    if plan.kind == "supervisor":
+        return ObservedSupervisor
+    return Member if plan.shutdown_s == DEFAULT_SHUTDOWN_S else HastyMember
+
+
+class ObservedSupervisor(Supervisor):
+    def __init__(self, world: World, plan: Plan) -> None:
+        children = [
+            Child(
+                _class_of(child),
+                world,
+                child,
+                name=child.name,
+                restart=child.restart,
+                shutdown=child.shutdown_s,
+                mailbox=child.mailbox,
+                supervision=child.strategy,
+            )
+            for child in plan.children
+        ]
+        super().__init__(children, plan.strategy, plan.start_timeout_s)
+        self.referee = world.referee
+        self.instance = self.referee.built(self.ref, self.parent, plan)
+
+    def started(self) -> None:
+        self.instance.is_starting = False
+        super().started()
+
+    def receive(self, message: Any, sender: Any) -> Any:
+        if not isinstance(message, Job):
+            return super().receive(message, sender)
+        message.outcomes.append("handled")
+        if message.action == "fail":
+            raise Failure(Directive.RESTART)
+        return message
+
+    def restarting(self, error: BaseException, message: Any) -> None:
+        self.referee.last_hook(self.instance, "restarting")
+
+    def stopped(self) -> None:
+        self.referee.last_hook(self.instance, "stopped")
+
+
+class Member(Actor):
+    def __init__(self, world: World, plan: Plan) -> None:
+        self.world = world
+        self.rng = world.rng
+        self.referee = world.referee
+        self.instance = self.referee.built(self.ref, self.parent, plan)
+        self.value: object = None  # of `VARIABLE`
+        self.watched: list[ActorRef[Any]] = []
+        self.deferred: list[tuple[Any, Job]] = []
+        self.has_receive_timeout = False
+        self.stashes_signals = False  # and the messages of its timers and pipes
+        VARIABLE.set("set by a constructor")
+        if plan.spawns_in_constructor:
+            self.spawn_children()
+        if world.has_fault(world.hook_fault_rate / 4):
+            self.instance.has_ended = True
+            raise world.failure()
+
+    def spawn_children(self) -> None:
+        for plan in self.instance.plan.children:
+            with suppress(Failure):
+                self.watch_actor(spawn(self, self.world, plan))
+
+    def watch_actor(self, ref: ActorRef[Any]) -> None:
+        self.watched.append(ref)
+        self.watch(ref)
+
+    def check_variable(self) -> None:
+        seen = VARIABLE.get()
+        self.referee.require(seen is self.value, f"{self.instance} sees the variable {seen}")
+        self.value = [self.instance]
+        VARIABLE.set(self.value)
+
+    def require_own(self, is_own: object, what: object) -> None:
+        self.referee.require(is_own, f"{self.instance} gets {what} of an old instance")
+
+    # --- hooks ---
+
+    async def started(self) -> None:
+        try:
+            self.system.events.subscribe(Notice, self.rng.choice([self.ref, self.on_notice]))
+            if not self.instance.plan.spawns_in_constructor:
+                self.spawn_children()
+            await self.hook("started")
+        finally:
+            self.instance.is_starting = False
+
+    async def restarting(self, error: BaseException, message: Any) -> None:
+        self.referee.last_hook(self.instance, "restarting")
+        await self.hook("restarting")
+
+    async def stopped(self) -> None:
+        self.referee.last_hook(self.instance, "stopped")
+        await self.hook("stopped")
+
+    async def hook(self, name: str) -> None:
+        with self.referee.runs(self.instance, name) as code:
+            self.check_variable()
+            if self.world.has_fault(self.world.hook_fault_rate):
+                action = self.rng.choice([*self.world.waits, "sleep", "fail", "timer", "stop"])
+                if action in WAITS:
+                    await self.wait(action, code)
+                else:
+                    self.act(action)
+
+    def on_notice(self, notice: Notice) -> None:
+        is_current = self.referee.is_current(self.instance)
+        self.referee.require(is_current, f"the old instance {self.instance} gets an event")
+
+    # --- messages ---
+
+    def receive(self, message: Any, sender: Any) -> Any:
+        with self.referee.runs(self.instance, "a handler"):
+            self.check_variable()
+            if isinstance(message, Job):
+                return self.handle_job(message)
+            if isinstance(message, ReceiveTimeout):
+                self.set_receive_timeout(None)
+            if self.stashes_signals and message != "release" and not self.world.is_calm:
+                with suppress(MailboxFull):
+                    return self.stash()
+            action = self.action_for(message)
+            return self.handle_slowly(action, None) if action in WAITS else self.act(action)
+
+    def other_behaviour(self, message: Any, sender: Any) -> Any:
+        if self.rng.randrange(3) == 0:
+            self.unbecome()
+        return self.receive(message, sender)
+
+    def action_for(self, message: Any) -> str:
+        """Check a message that is no job, and return what to do for it."""
+        match message:
+            case Own(owner=owner, action=action):
+                self.require_own(owner is self.instance, "a timer or a pipe")
+                return "nothing" if self.world.is_calm else action
+            case PipeFailed(error=error):
+                self.require_own(error.owner is self.instance, "a pipe")
+            case ReceiveTimeout():
+                self.require_own(self.has_receive_timeout, "the receive timeout")
+            case Terminated(ref=ref) if ref.path.startswith(f"{self.ref.path}/"):
+                self.require_own(ref in self.watched, f"Terminated for the child {ref.path}")
+            case ChildFailed(ref=ref):
+                is_own = any(child.ref is ref for child in self.instance.children)
+                self.require_own(is_own, f"ChildFailed for the child {ref.path}")
+            case Notice(readers=readers):
+                self.require_own(self.ref not in readers, "the subscription")
+                readers.append(self.ref)
+            case "release":
+                self.unstash_all()
+                self.reply_to_deferred()
+        return self.rng.choice(["fail", "sleep"]) if self.world.has_fault(0.1) else "nothing"
+
+    def handle_job(self, job: Job) -> Any:
+        action = "nothing" if self.world.is_calm else job.action
+        if action == "stash" and not job.was_stashed:
+            job.was_stashed = True
+            with suppress(MailboxFull):
+                return self.stash()
+        job.outcomes.append("handled")
+        if action in WAITS:
+            return self.handle_slowly(action, job)
+        if action == "defer" and job.verb == "ask":
+            self.deferred.append((self.defer_reply(), job))
+        self.act(action)
+        return job
+
+    def reply_to_deferred(self) -> None:
+        while self.deferred:
+            reply, job = self.deferred.pop()
+            reply.send(job)
+
+    def act(self, action: str) -> None:
+        delay_s = self.rng.choice(DELAYS_S)
+        match action:
+            case "fail":
+                raise self.world.failure()
+            case "timer":
+                self.schedule(delay_s, self.own_message())
+            case "periodic timer":
+                timer = self.schedule(delay_s, Own(self.instance, "yield"), every=1.0)
+                asyncio.get_running_loop().call_later(6.0, timer.cancel)
+            case "receive timeout":
+                self.has_receive_timeout = True
+                self.set_receive_timeout(delay_s + 20.0 * self.rng.randrange(2) + 2.0)
+            case "pipe":
+                self.pipe_to_self(_Work(delay_s, self.own_message()))
+            case "watch" if (ref := self.world.any_actor()) is not None:
+                self.watch_actor(ref)
+            case "stash signals":
+                self.stashes_signals = True
+            case "unstash":
+                self.stashes_signals = False
+                self.unstash_all()
+                self.reply_to_deferred()
+            case "become":
+                self.become(self.other_behaviour)
+            case "tell" if (job := self.world.any_job("tell")) is not None:
+                self.tell(job.target, job)
+            case "stop":
+                self.referee.stops(self.ref, is_bounded=True)
+                self.stop()
+
+    def own_message(self) -> Own:
+        has_fault = self.world.has_fault(0.5)
+        return Own(self.instance, self.rng.choice(self.world.actions) if has_fault else "nothing")
+
+    async def handle_slowly(self, action: str, job: Job | None) -> Job | None:
+        with self.referee.runs(self.instance, "a handler") as code:
+            await self.wait(action, code)
+            if code.cancelled_at == math.inf:
+                self.check_variable()
+        return job
+
+    async def wait(self, action: str, code: Code) -> None:
+        try:
+            await self.wait_once(action)
+        except asyncio.CancelledError:
+            self.referee.cancelled(code)
+            if action != "ignore cancel":
+                raise
+            await self.ignore_cancellations()
+
+    async def wait_once(self, action: str) -> None:
+        match action:
+            case "yield":
+                await asyncio.sleep(0)
+            case "sleep" | "slow failure":
+                await asyncio.sleep(self.rng.choice(DELAYS_S))
+                if action == "slow failure":
+                    raise self.world.failure()
+            case "hang" | "ignore cancel":
+                await asyncio.sleep(RELEASE_AT_S - self.referee.now())
+            case "ask" | "send" if (job := self.world.any_job(action)) is not None:
+                self.instance.has_asked_while_starting |= self.instance.is_starting
+                with suppress(TimeoutError):  # actors may wait for each other in a cycle
+                    async with asyncio.timeout_at(RELEASE_AT_S):
+                        await self.world.call(job, self.ref)
+
+    async def ignore_cancellations(self) -> None:
+        """Continue for a while, and then try to reach the next instance."""
+        until = min(self.referee.now() + self.rng.choice([0.0, 0.5, 3.0, math.inf]), RELEASE_AT_S)
+        while self.referee.now() < until - 1e-6:
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(until - self.referee.now())
+        self.act(self.rng.choice(["timer", "pipe", "become", "receive timeout", "fail"]))
+
+
+class HastyMember(Member, shutdown=2.0):
+    pass
+
+
+@dataclass
+class _Work:
+    """The work of a pipe. Unlike a coroutine, it need not be awaited."""
+
+    delay_s: float
+    result: Own
+
+    def __await__(self):
+        yield from asyncio.sleep(self.delay_s).__await__()
+        if self.result.action == "slow failure":
+            raise Failure(Directive.RESTART, self.result.owner)
+        return self.result

@@ -1,0 +1,117 @@
+"""Each check of the random supervision trees finds a bug in the kernel."""
+
+from holon_actors.actors.kernel import _lifecycle, _ordering, _termination, pools
+from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._shutdown_limit import abandon_task
+from holon_actors.actors.kernel.reply import DeferredReply
+from holon_actors.actors.kernel.supervision import Directive, FailureDecision
+from holon_actors.testing import UnhandledErrors
+from tests.actors.trees.members import ACTIONS
+from tests.actors.trees.plans import only_a_pool
+from tests.actors.trees.scenario import OPTIONS, random_trees
+from tests.planted.kit import assert_found, mutant
+
+# Without asks between actors, as their cycles fail a simulation by default.
+scenario = mutant(random_trees, actions=[action for action in ACTIONS if action != "ask"])
+
+
+def assert_reported(violation, **parts):
+    assert_found(mutant(random_trees, **parts), AssertionError, violation, **OPTIONS)
+
+
+def do_nothing(*args):
+    pass
+
+
+def test_a_timer_that_outlives_its_instance_is_found(monkeypatch):
+    monkeypatch.setattr(_lifecycle, "leave_instance", do_nothing)
+    assert_reported("of an old instance", actions=["periodic timer", "fail"])
+
+
+def test_a_deferred_ask_that_is_forgotten_is_found(monkeypatch):
+    monkeypatch.setattr(DeferredReply, "_abandon", do_nothing)
+    assert_reported("no reply", actions=["defer", "fail"], disturbances=["ask"])
+
+
+def test_a_start_before_the_previous_child_is_ready_is_found(monkeypatch):
+    async def do_not_wait(*args):
+        pass
+
+    monkeypatch.setattr(_ordering.OrderedRestart, "_wait_until_ready", do_not_wait)
+    assert_reported("starts out of order")
+
+
+def test_a_stop_of_the_oldest_child_first_is_found(monkeypatch):
+    monkeypatch.setattr(_lifecycle, "_children", Cell._ordered_children)
+    assert_reported("stops out of order")
+
+
+def test_a_stop_without_a_time_limit_is_found(monkeypatch):
+    monkeypatch.setattr(_lifecycle, "set_timer", do_nothing)
+    assert_reported("too late", actions=["hang"], disturbances=["tell", "stop"])
+
+
+def test_a_hook_that_runs_during_a_handler_is_found(monkeypatch):
+    def do_not_wait(cell):
+        if cell._task is not None and cell._current is not None:
+            abandon_task(cell)
+
+    monkeypatch.setattr(_lifecycle, "limit_if_ending", do_not_wait)
+    assert_reported("two at once", actions=["hang"], disturbances=["tell", "stop"])
+
+
+def test_a_restart_that_never_starts_the_new_instance_is_found(monkeypatch):
+    monkeypatch.setattr(_ordering, "_may_start", lambda cell: False)
+    assert_reported("stuck", actions=["fail"], disturbances=["tell"])
+
+
+def test_unread_messages_that_become_no_dead_letters_are_found(monkeypatch):
+    monkeypatch.setattr(_termination, "_reject_queue", do_nothing)
+    assert_reported("not exactly once", actions=["hang"], disturbances=["tell", "tell", "kill"])
+
+
+def test_a_message_that_is_handled_again_after_its_failure_is_found(monkeypatch):
+    def retry(cell, error, message=None):
+        if len(getattr(message, "outcomes", ())) == 1:
+            cell.tell(message)
+        fail(cell, error, message)
+
+    fail = _lifecycle.fail
+    monkeypatch.setattr(_lifecycle, "fail", retry)
+    assert_reported("not exactly once", actions=["fail"], disturbances=["tell"])
+
+
+def test_a_resize_that_stops_a_busy_worker_is_found(monkeypatch):
+    monkeypatch.setattr(pools._Worker, "is_idle", lambda worker, now: True)
+    parts = {"actions": ["sleep"], "disturbances": ["tell", "tell", "tell", "resize"]}
+    assert_reported("the pool has lost", tree=only_a_pool, **parts)
+
+
+def test_a_worker_that_stops_at_its_restart_limit_is_found(monkeypatch):
+    def stop_at_the_limit(pool, child, decision):
+        return FailureDecision(Directive.STOP) if decision.is_over_limit else decision
+
+    monkeypatch.setattr(pools._PoolCell, "_review", stop_at_the_limit)
+    parts = {"actions": ["sleep", "slow failure"], "disturbances": ["tell"]}
+    assert_reported("the pool has lost", tree=only_a_pool, **parts)
+
+
+def test_context_variables_that_outlive_their_instance_are_found(monkeypatch):
+    def keep_the_context(cell):
+        context = cell._context
+        retired(cell)
+        cell._context = context
+
+    retired = _lifecycle._retired
+    monkeypatch.setattr(_lifecycle, "_retired", keep_the_context)
+    assert_reported("sees the variable", actions=["fail"])
+
+
+def test_a_timer_that_is_left_after_the_shutdown_is_found(monkeypatch):
+    monkeypatch.setattr(_termination, "clear_limit", do_nothing)
+    assert_reported("left after the shutdown", actions=["nothing"], disturbances=["tell"])
+
+
+def test_an_error_of_the_kernel_is_found(monkeypatch):
+    monkeypatch.setattr(Cell, "_child_restarted", lambda parent, child: 1 / 0)
+    assert_found(mutant(random_trees, actions=["fail"]), UnhandledErrors, **OPTIONS)
