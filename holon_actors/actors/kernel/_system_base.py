@@ -131,7 +131,7 @@ class SystemBase:
         """Like `_start_task`, but take the first step now. Returns None if the coroutine has ended,
         as it then needs no task.
         """
-        task = self._handlers.start(coroutine)
+        task = self._handlers.start(coroutine, self._context.copy())
         if task is not None:
             self._tasks[task] = None
             task.add_done_callback(self._task_done)

@@ -7,9 +7,10 @@ this. `SpareTasks` does the same on Python 3.11.
 from __future__ import annotations
 
 import asyncio
+import operator
 import sys
 import types
-from collections.abc import Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context
 from typing import Any, Protocol, TypeVar
 
@@ -33,8 +34,10 @@ class HandlerTasks(Protocol):
     """Starts the tasks of handlers that wait."""
 
     def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
-        """Begin `work` now, by default in a copy of the system's context. Return a task for the
-        rest, or None if `work` has finished.
+        """Begin `work` now. Return a task for the rest, or None if `work` has finished.
+
+        Without a `context`, `work` runs in that of its task, a copy of the system's. It then has to
+        reset its variables, as the task may be used again.
         """
         ...
 
@@ -53,9 +56,7 @@ class EagerTasks:
         self._context = context
 
     def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
-        """Begin `work` now, by default in a copy of the system's context. Return a task for the
-        rest, or None if `work` has finished.
-        """
+        """Begin `work` now. Return a task for the rest, or None if `work` has finished."""
         context = self._context.copy() if context is None else context
         task: asyncio.Task[None] = asyncio.Task(
             work,
@@ -75,14 +76,15 @@ class _SpareTask:
     The coroutine takes its first step outside of any task, while asyncio is made to believe that
     the spare task is the current one. The spare task is woken only if the coroutine has to wait.
     Code that asked for the current task in the first step (a timeout, a task group) therefore has
-    the task that runs all later steps. The coroutine has a context of its own.
+    the task that runs all later steps. The coroutine may have a context of its own.
     """
 
-    __slots__ = ("_taken_over", "_wake", "task")
+    __slots__ = ("_taken_over", "_wake", "context", "task")
 
     def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
         self._wake: asyncio.Future[None] = loop.create_future()
         self._taken_over: tuple[Work, Any, Context] | None = None
+        self.context = context
         steps = self._continue()
         # Begin the generator, so that it catches a cancellation before the task's first step.
         next(steps)
@@ -115,20 +117,19 @@ class _SpareTask:
                 error = cancelled
         assert self._taken_over is not None
         work, wanted, context = self._taken_over
+        # asyncio has entered the task's context already, and a context cannot be entered twice.
+        run: Callable[..., Any] = operator.call if context is self.context else context.run
         while True:
             if error is None:
                 try:
                     yield wanted
                 except GeneratorExit:
-                    context.run(work.close)
+                    run(work.close)
                     raise
                 except BaseException as thrown:  # noqa: BLE001  # goes to the coroutine
                     error = thrown
             try:
-                if error is None:
-                    wanted = context.run(work.send, None)
-                else:
-                    wanted = context.run(work.throw, error)
+                wanted = run(work.send, None) if error is None else run(work.throw, error)
             except StopIteration:
                 return
             error = None
@@ -152,15 +153,14 @@ class SpareTasks:
         self._spares: list[_SpareTask] = []
 
     def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
-        """Begin `work` now, by default in a copy of the system's context. Return a task for the
-        rest, or None if `work` has finished.
-        """
-        context = self._context.copy() if context is None else context
+        """Begin `work` now. Return a task for the rest, or None if `work` has finished."""
         loop = self._loop
         spares = self._spares
         spare = spares.pop() if spares else None
         if spare is None or not spare.reusable:
             spare = _SpareTask(loop, self._context.copy())
+        if context is None:
+            context = spare.context
         outer = asyncio.current_task(loop)
         if outer is not None:
             leave_task(loop, outer)

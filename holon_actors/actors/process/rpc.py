@@ -293,7 +293,8 @@ class RpcConnection:
         span = current_trace.get()
         if span is not None:  # the task begins with the context of the system
             work = _within(span, work)
-        task = self.system._handlers.start(self._served(number, work))
+        system = self.system
+        task = system._handlers.start(self._served(number, work), system._context.copy())
         if number in self._serving:
             self._serving[number] = task
 
