@@ -38,6 +38,7 @@ ASYNC_CLASSES = {
     "Events": Events,
     "Execution": runtime.Execution,
     "Job": distributed.Job,
+    "PoolRef": actors.PoolRef,
     "Router": mesh.Router,
 }
 

@@ -58,13 +58,13 @@ def test_unread_messages_without_dead_letters_are_noticed(monkeypatch: pytest.Mo
 
 
 def test_a_restart_that_loses_the_mailbox_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def rebuild(cell: Any, error: BaseException) -> Any:
+    def rebuild(cell: Any) -> None:
         while cell._queue:
             cell._queue.popleft()
-        return rebuilt(cell, error)
+        rebuilt(cell)
 
-    rebuilt = _lifecycle._rebuild
-    monkeypatch.setattr(_lifecycle, "_rebuild", rebuild)
+    rebuilt = _lifecycle._start_instance
+    monkeypatch.setattr(_lifecycle, "_start_instance", rebuild)
     assert_noticed("is lost|timed out")
 
 
@@ -81,12 +81,12 @@ def test_a_failing_message_that_comes_again_is_noticed(monkeypatch: pytest.Monke
 
 
 def test_a_restart_that_changes_the_address_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def rebuild(cell: Any, error: BaseException) -> Any:
+    def rebuild(cell: Any) -> None:
         cell._uid += 1_000_000_000
-        return rebuilt(cell, error)
+        rebuilt(cell)
 
-    rebuilt = _lifecycle._rebuild
-    monkeypatch.setattr(_lifecycle, "_rebuild", rebuild)
+    rebuilt = _lifecycle._start_instance
+    monkeypatch.setattr(_lifecycle, "_start_instance", rebuild)
     assert_noticed("since its restart")
 
 
@@ -169,7 +169,7 @@ def test_parents_that_end_before_their_children_are_noticed(
 ) -> None:
     async def stop_children(cell: Any) -> None:
         for child in _lifecycle._children(cell):
-            _lifecycle._stop_within(child)
+            _lifecycle.stop(child, "stopped")
 
-    monkeypatch.setattr(_lifecycle, "_stop_children", stop_children)
+    monkeypatch.setattr(_lifecycle, "stop_children", stop_children)
     assert_noticed("ended before its child|outlives its parent|Items in the second set|==")
