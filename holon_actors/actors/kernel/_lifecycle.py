@@ -529,7 +529,7 @@ def _overdue(cell: Cell) -> None:
     rare = cell._uncommon()
     rare.shutdown_timer = None
     seconds = shutdown_s(cell)
-    was_cancelled = cell._task is not None and cell._task is rare.cancelled
+    was_cancelled = _is_cancelled_by_limit(cell)
     if rare.stops_children and rare.shutdown_s is None:
         return  # its children have their own limits
     if seconds == math.inf and not was_cancelled:
@@ -562,6 +562,12 @@ def _overdue(cell: Cell) -> None:
                 _limit_killed(child)
 
 
+def _is_cancelled_by_limit(cell: Cell) -> bool:
+    """Return whether a time limit has cancelled the current code, which then has `GRACE_S` left."""
+    rare = cell._uncommon()
+    return rare.is_overdue and cell._task is not None and cell._task is rare.cancelled
+
+
 def _limit_killed(cell: Cell) -> None:
     """Abandon the code of a subtree that an ancestor's time limit has killed, if it still runs a
     moment later. Its own limits may be much longer.
@@ -569,7 +575,7 @@ def _limit_killed(cell: Cell) -> None:
     for child in _children(cell):
         _limit_killed(child)
     rare = cell._uncommon()
-    if cell._task is not None and cell._task is not rare.cancelled and not rare.stops_children:
+    if cell._task is not None and not _is_cancelled_by_limit(cell) and not rare.stops_children:
         rare.cancelled = cell._task
         rare.is_overdue = True
         set_timer(cell, GRACE_S, _overdue)

@@ -252,6 +252,32 @@ async def test_a_hook_that_a_shutdown_has_abandoned_may_return_later(sim):
     await asyncio.sleep(60)
 
 
+@in_simulation
+async def test_a_handler_that_is_cancelled_at_once_gets_a_second_before_it_is_abandoned(sim):
+    async def ask_and_clean_up(actor):
+        try:
+            await actor.ask(failing, None, timeout=math.inf)
+        finally:
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(0.5)
+            log.append("cleaned up")
+
+    async def fail_later(actor):
+        await asyncio.sleep(2)
+        fail(actor)
+
+    system, log = sim.node("n"), []
+    children = [Child(Runner, name="a"), Child(Starter, log, name="b", shutdown=0.1)]
+    system.spawn(Supervisor, children, OneForAll(), name="top")
+    await asyncio.sleep(1)
+    log.clear()
+    failing = system.lookup("/user/top/a")
+    failing.tell(fail_later)
+    system.lookup("/user/top/b").tell(ask_and_clean_up)
+    await asyncio.sleep(10)
+    assert log == ["cleaned up", "b built", "b ready"]
+
+
 # --- pools ---
 
 
