@@ -100,14 +100,16 @@ class OrderedRestart:
         timeout_s = cell._parent._uncommon().start_timeout_s
         is_awaited = partial(self._delays, following)
         rare = cell._uncommon()
-        generation = rare.generation
+        before = (rare.generation, rare.phase)
         if not await self._wait_while(cell, is_awaited, self._loop.time() + timeout_s):
             cell.system._log.start_overdue(cell, f"is not ready after {timeout_s:g} s")
-            if rare.generation == generation:  # a newer instance has not had its time yet
+            if (rare.generation, rare.phase) == before:  # a newer instance has not had its time yet
                 rare.is_start_overdue = True
         if cell._cls._orders_children:
             for child in cell._ordered_children():
-                await self._wait_until_ready(child, following)
+                # A child that was stopped meanwhile has a successor of the same name.
+                successor = (cell._children or {}).get(child._name or child._uid)
+                await self._wait_until_ready(successor or child, following)
 
     def _delays(self, following: Cell, cell: Cell) -> bool:
         is_starting = cell.is_alive and not _is_running(cell)

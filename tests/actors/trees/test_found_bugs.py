@@ -81,6 +81,17 @@ async def test_a_child_that_is_stopped_before_its_first_start_keeps_its_place(si
 
 
 @in_simulation
+async def test_an_outer_supervisor_waits_for_the_successor_of_a_stopped_grandchild(sim):
+    system, log = sim.node("n"), []
+    a, b, c = (Child(Starter, log, 1.0, name=name) for name in "abc")
+    system.spawn(Supervisor, [Child(Supervisor, [a, b], name="inner"), c], name="top")
+    await asyncio.sleep(0.5)
+    system.lookup("/user/top/inner/b").stop()
+    await asyncio.sleep(10)
+    assert log == ["a built", "a ready", "b built", "b ready", "c built", "c ready"]
+
+
+@in_simulation
 async def test_a_child_that_is_stopped_during_a_backoff_starts_after_the_earlier_ones(sim):
     system, log = sim.node("n"), []
     children = [Child(Starter, log, name=name) for name in "ab"]
