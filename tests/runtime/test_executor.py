@@ -191,17 +191,22 @@ async def test_retries_of_threads_keep_their_context_apart(note: str) -> None:
 
 
 async def test_a_storm_of_failures_escalates_and_the_engine_still_works(until: Until) -> None:
-    failures: list[ActorFailed] = []
+    executions = []
+
+    def submit_at_the_escalation(failure: ActorFailed) -> None:
+        # Any earlier, a second executor would run it, and the failing one be stopped as surplus.
+        if failure.ref.path == "/user/engine":
+            executions.append(engine.submit(echo, 2))
+
     async with Engine(max_concurrency=1) as engine:
         await engine.execute(echo, 1)
-        engine.system.events.subscribe(ActorFailed, failures.append)
+        engine.system.events.subscribe(ActorFailed, submit_at_the_escalation)
         executor = engine.system.lookup("/user/engine/executor-1")
         assert executor is not None
         for _ in range(25):
             executor.tell("nonsense")
-        execution = engine.submit(echo, 2)
-        await until(lambda: any(f.ref.path == "/user/engine" for f in failures))
-        assert await execution == 2
+        await until(lambda: executions)
+        assert await executions[0] == 2
         assert await engine.execute(echo, 3) == 3
         await until(lambda: engine.stats().leases == ())  # the thread of a failed executor too
 
