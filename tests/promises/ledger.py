@@ -104,6 +104,13 @@ class Ledger:
         """A new instance has taken over."""
         if not _same(ref.address, self.members[key].address):
             self.faults.append(f"{key} is at {ref.address} since its restart")
+        for watcher, target in sorted(self.watched):
+            if watcher == key and self._is_below(target, key):
+                self.unwatches(watcher, target)  # these watches end with the old instance
+
+    def _is_below(self, key: str, ancestor: str) -> bool:
+        parent = self.members[key].parent
+        return parent is not None and (parent == ancestor or self._is_below(parent, ancestor))
 
     def ended(self, ref: Any) -> None:
         """An actor has told that it ended."""
