@@ -12,12 +12,14 @@ import inspect
 import math
 import os
 from collections.abc import Awaitable, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
 
 from holon_actors import (
     Actor,
     ActorRef,
+    ActorStopped,
     ChildFailed,
     DeadLetter,
     ReceiveTimeout,
@@ -174,9 +176,11 @@ class Stepper(Actor):
         ctypes.PyDLL(None).pause()
 
     async def feed_parent(self, *messages: Any) -> None:
-        for each in messages:
-            self.note(f"sends {each}")
-            await self.parent.send(each)
+        # In a process the error may come before the request to stop, and would restart the child.
+        with suppress(ActorStopped):
+            for each in messages:
+                self.note(f"sends {each}")
+                await self.parent.send(each)
 
     # --- what an instance owns ---
 
