@@ -180,6 +180,10 @@ class DurableEngine:
         """Cancel a job and its children, and return its status after at most 3 s."""
         return self._loop.run(self._engine.cancel(id))
 
+    def terminate(self, id: str) -> durable.JobInfo:  # noqa: A002
+        """End a job and its descendants at once, without their cleanup."""
+        return self._loop.run(self._engine.terminate(id))
+
     def send_event(
         self,
         id: str,  # noqa: A002
@@ -193,7 +197,7 @@ class DurableEngine:
         return self._loop.run(self._engine.send_event(id, name, value, key))
 
     def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002
-        """Continue a failed or paused job."""
+        """Continue a failed or paused job, and its failed and paused descendants."""
         return DurableJob(self, self._loop.run(self._engine.resume(id, force)))
 
     def shutdown(self, timeout: float | None = DRAIN_S) -> None:

@@ -80,7 +80,8 @@ class StoredJobs:
         """Say on stderr why no engine runs a job, if that is so."""
         async with responding(self.engine, self.timeout_s):
             details = await self.engine.describe(job_id)
-        if details.reason and details.info.status != "paused" and not self.as_json:
+        is_paused = details.info.status == "paused" or details.paused_child
+        if details.reason and not is_paused and not self.as_json:
             note(f"warning: {details.reason}")
 
     async def result(self, job_id: str, patience_s: float | None) -> None:
@@ -96,15 +97,26 @@ class StoredJobs:
         click.echo(render(result, form, compact=self.as_json, terminal_width=terminal_width()))
 
     async def cancel(self, job_id: str) -> None:
-        """Cancel a job. Raises `JobError` if it has finished in another way."""
+        """Cancel a job. Raises `JobError` if it finishes in another way."""
         async with responding(self.engine, self.timeout_s + CANCEL_WAIT_S):
-            status = (await self.engine.cancel(job_id)).status
-        if status in FINISHED and status != "cancelled":
-            raise JobError(f"job {job_id!r} has already finished: {status}")
-        text = f"cancelled {job_id}"
-        if status != "cancelled":
-            text = f"cancelling {job_id}: it ends once a worker has run its cleanup"
-        self._print({"cancelled": job_id, "status": status}, text)
+            had_finished = (await self.engine._jobs.find(job_id)).head.status in FINISHED
+            job = await self.engine.cancel(job_id)
+        if job.status == "failed" and not had_finished:
+            raise JobError(f"job {job_id!r} has failed while it was cancelled: {job.error}")
+        _require_not_finished(job)
+        text = f"cancelling {job_id}: it ends once a worker has run its cleanup"
+        if job.status == "cancelled":
+            text = f"cancelled {job_id}"
+        elif job.error:
+            text = f"cancelling {job_id}, but it needs `resume` or `terminate`: {job.error}"
+        self._print({"cancelled": job_id, "status": job.status}, text)
+
+    async def terminate(self, job_id: str) -> None:
+        """Terminate a job. Raises `JobError` if it has finished in another way."""
+        async with responding(self.engine, self.timeout_s):
+            job = await self.engine.terminate(job_id)
+        _require_not_finished(job)
+        self._print({"terminated": job_id, "status": job.status}, f"terminated {job_id}")
 
     async def send(self, job_id: str, name: str, value: Any, key: str | None) -> None:
         """Send an event. Raises `JobError` if the job has finished."""
@@ -116,9 +128,10 @@ class StoredJobs:
     async def resume(self, job_id: str, *, force: bool) -> None:
         """Resume a job. Raises `ConfigError` if it cannot be resumed, or requires `force`."""
         async with responding(self.engine, self.timeout_s):
-            status = (await self.engine._jobs.find(job_id)).head.status
+            details = await self.engine.describe(job_id)
             await self.engine.resume(job_id, force)
-        if status in RESUMABLE:
+        status = details.info.status
+        if status in RESUMABLE or details.paused_child:
             self._print({"resumed": [job_id], "refused": []}, f"resumed {job_id}")
         else:
             self._print({"resumed": [], "refused": []}, f"{job_id} is already {status}")
@@ -169,3 +182,8 @@ class StoredJobs:
         else:
             rows = [schedule_row(each) for each in found]
             click.echo(table_text(rows, of="schedules", width=terminal_width()))
+
+
+def _require_not_finished(job: JobInfo) -> None:
+    if job.status in FINISHED and job.status != "cancelled":
+        raise JobError(f"job {job.id!r} has already finished: {job.status}")

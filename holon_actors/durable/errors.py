@@ -15,7 +15,7 @@ class JobPaused(JobError, RuntimeError):
     """A job cannot continue safely, and waits for `resume` or for other code.
 
     Attributes: `id`, `step` (its name, or None), `detail`, and `reason`: "flow-changed",
-    "not-a-step", "codec", "too-large" or "poison".
+    "not-a-step", "codec", "too-large", "poison", or "child-paused" if it waits for a paused job.
     """
 
     def __init__(self, job_id: str, reason: str, step: str | None, detail: str) -> None:

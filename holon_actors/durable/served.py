@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client import NewJob, check_id, new_job
+from holon_actors.durable.client import NewJob, check_id, new_job, with_paused_children
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import POLL_S, UNAVAILABLE_S, current_engine
 from holon_actors.durable.engine import DurableEngine
@@ -314,6 +314,7 @@ class ServedJobs:
         head = None if row is None else Head.of(row.value)
         if head is None or head.caller != caller or (flow := self._flow_of(head)) is None:
             raise JobNotFound(job_id)
+        (head,) = await with_paused_children(self.durable._jobs.connection, [head])
         return _state_of(head, None if outcome is None else Outcome.of(outcome.value), flow)
 
     def _flow_of(self, head: Head) -> AnyFlow | None:
@@ -338,8 +339,8 @@ def _share(engine: Engine, durable: DurableEngine, *, is_alone: bool) -> None:
 
 def _state_of(head: Head, outcome: Outcome | None, flow: AnyFlow) -> JobState:
     answer = None
-    if head.status == "paused":
-        paused = JobPaused(head.id, head.pause_reason or "", head.step, head.error)
+    if head.pause_reason is not None:
+        paused = JobPaused(head.id, head.pause_reason, head.step, head.error)
         answer = Answer(Code.FAILED, error=paused)
     elif head.status in FINISHED and outcome is not None:
         try:

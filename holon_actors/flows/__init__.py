@@ -74,6 +74,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
     from holon_actors.flows.combinators.sharing import (
         ResultStore as ResultStore,
     )
+    from holon_actors.flows.combinators.shielding import shield as shield
     from holon_actors.flows.combinators.timing import (
         timeout as timeout,
     )

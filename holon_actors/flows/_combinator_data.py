@@ -117,6 +117,7 @@ COMBINATORS: dict[str, Combinator] = {
     "repeat": Combinator(c.repeat),
     "result": Combinator(c.result),
     "retry": Combinator(_retry, _retry_arguments),
+    "shield": Combinator(c.shield),
     "sleep": Combinator(_sleep, lambda body: {"seconds": body.seconds, "until": body.until}),
     "split": Combinator(lambda splitter, /, *branches: c.split(splitter, branches)),
     "tap": Combinator(c.tap),

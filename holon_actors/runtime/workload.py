@@ -64,6 +64,7 @@ class Workload:
         self.suspended: dict[SlotLease[Execution[Any]], None] = {}
         # Waits that are over, of flows that need a slot to go on. They come before the queue.
         self._returning: deque[tuple[Execution[Any], OutsideWait]] = deque()
+        self._awaited_attempts: dict[Execution[Any], asyncio.Future[None]] = {}
         self.idle = asyncio.Event()
         self.idle.set()
         self._wake = planner.gates.on_return = wake
@@ -196,8 +197,16 @@ class Workload:
             lease.state = "running"  # the remaining jobs can run, or the lease is about to end
         execution.lease = execution.stop = None
         _release_context(execution)
+        if (ended := self._awaited_attempts.pop(execution, None)) is not None:
+            ended.set_result(None)
 
     # --- cancellation and timeout ---
+
+    async def wait_for_attempt(self, execution: Execution[Any]) -> None:
+        """Return when the flow of a cancelled execution no longer runs."""
+        if execution.withdrawn and execution.started and execution.lease is not None:
+            ended = self._awaited_attempts.setdefault(execution, self.loop.create_future())
+            await asyncio.shield(ended)
 
     def cancelled(self, execution: Execution[Any]) -> None:
         """Stop an execution that its caller has cancelled. Called by `Execution.cancel`."""

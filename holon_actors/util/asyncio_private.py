@@ -8,8 +8,9 @@ Other modules import them from here. The exception is the simulation's loop, whi
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextvars import Context
+from types import FrameType
 from typing import Any
 
 __all__ = [
@@ -19,13 +20,20 @@ __all__ = [
     "callback_of",
     "context_of",
     "enter_task",
+    "error_of",
+    "gathered_by",
+    "has_exited",
     "has_unretrieved_error",
+    "is_exiting",
     "leave_task",
     "loop_of",
+    "owner_of",
     "run_handle",
     "running_loop",
     "set_running_loop",
+    "shielded_in",
     "silence_destruction",
+    "task_group_in",
 ]
 
 # Aliases, not wrappers: these run for each message or callback.
@@ -74,3 +82,41 @@ def silence_destruction(task: asyncio.Task[Any]) -> None:
 def async_generators_of(loop: asyncio.BaseEventLoop) -> Any:
     """Return the set of the async generators that `loop.shutdown_asyncgens` closes."""
     return loop._asyncgens  # type: ignore[attr-defined]
+
+
+def error_of(task: asyncio.Task[Any]) -> BaseException | None:
+    """Return the error of a finished task, without marking it as retrieved."""
+    return task._exception
+
+
+def gathered_by(future: asyncio.Future[Any]) -> Sequence[asyncio.Future[Any]]:
+    """Return the futures behind the result of `gather`. Any other future has none."""
+    return getattr(future, "_children", ())
+
+
+def shielded_in(frame: FrameType) -> asyncio.Future[Any] | None:
+    """Return the future that a call of `asyncio.shield` protects, or None for another frame."""
+    return frame.f_locals.get("inner") if frame.f_code is asyncio.shield.__code__ else None
+
+
+def task_group_in(frame: FrameType) -> asyncio.TaskGroup | None:
+    """Return the group whose method runs in a frame, or None for another frame."""
+    if frame.f_globals is not asyncio.TaskGroup.create_task.__globals__:
+        return None
+    group: asyncio.TaskGroup = frame.f_locals["self"]
+    return group
+
+
+def owner_of(group: asyncio.TaskGroup) -> asyncio.Task[Any]:
+    """Return the task that has entered a group."""
+    return group._parent_task  # type: ignore[attr-defined, no-any-return]
+
+
+def is_exiting(group: asyncio.TaskGroup) -> bool:
+    """Return whether the body of a group's `async with` has finished."""
+    return group._exiting  # type: ignore[attr-defined, no-any-return]
+
+
+def has_exited(group: asyncio.TaskGroup) -> bool:
+    """Return whether the body and all tasks of a group have finished."""
+    return is_exiting(group) and not group._tasks

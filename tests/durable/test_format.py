@@ -92,4 +92,4 @@ async def test_the_jobs_and_entities_of_format_1_continue(world):
 
 
 def test_a_row_with_a_field_of_a_later_version_is_read():
-    assert Outcome.of(pack(False, b"", 1.0, "later")) == Outcome(False, b"", 1.0)
+    assert Outcome.of(pack(False, b"", 1.0, False, "later")) == Outcome(False, b"", 1.0)

@@ -90,7 +90,7 @@ async def test_a_sync_step_is_recorded_before_the_compensation_of_a_cancellation
         submitted = await engine.submit(job)
         await asyncio.to_thread(began.wait)
         await engine._jobs.cancel(submitted.id)
-        await until(lambda: engine._runner.runs[submitted.id]._is_stopping)
+        await until(lambda: engine._runner.runs[submitted.id].operations.pending)
         may_end.set()
         with pytest.raises(JobCancelled):
             await submitted

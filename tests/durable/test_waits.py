@@ -196,7 +196,9 @@ async def test_an_engine_learns_the_flows_of_unlisted_children_from_a_waiting_pa
 
 @simulated
 async def test_a_cancelled_parent_waits_for_the_cleanup_of_its_child(world):
-    undo_child, undo_parent = world.step("undo child", seconds=5), world.step("undo parent")
+    undo_child = world.step("undo child", seconds=5)
+    times = []
+    undo_parent = world.step("undo parent", lambda _: times.append(world.sim.time()))
 
     @flow(durable=True)
     async def child():
@@ -210,7 +212,7 @@ async def test_a_cancelled_parent_waits_for_the_cleanup_of_its_child(world):
         try:
             await flows.child(child)()
         finally:
-            await undo_parent(world.sim.time() > 105)
+            await undo_parent()
 
     await world.start(job, child)
     submitted = await world.client.submit(job)
@@ -218,7 +220,8 @@ async def test_a_cancelled_parent_waits_for_the_cleanup_of_its_child(world):
     await world.client.cancel(submitted.id)
     with pytest.raises(JobCancelled):
         await submitted
-    assert world.ran == [("undo child", None), ("undo parent", True)]
+    assert world.ran == [("undo child", None), ("undo parent", None)]
+    assert times[0] > 105
     assert {each.status for each in await world.client.jobs()} == {"cancelled"}
 
 

@@ -56,11 +56,12 @@ VERBS = {
     **dict.fromkeys(("show", "result", "logs", "trace", "cancel"), ("ID",)),
     "send": ("ID", "NAME"),
     "resume": ("ID",),
+    "terminate": ("ID",),
     "check": ("FILE",),
     "schedules": (),
 }
 _WORDS = {"ID": "a job ID", "NAME": "the name of an event", "FILE": "a file"}
-_OF_STORE = ("send", "resume", "check", "schedules")
+_OF_STORE = ("send", "resume", "terminate", "check", "schedules")
 _OF_COORDINATOR = ("logs", "trace")
 # The options that only some verbs have; "" is the list.
 _OPTIONS = {
@@ -135,6 +136,7 @@ def command(
     With a store:
     send ID NAME   Send an event to a job.
     resume ID      Continue a failed or paused job, or with --flow NAME all of a flow.
+    terminate ID   End a job and its child jobs at once, without their cleanup.
     check FILE     List the unfinished jobs that would not continue on this code.
     schedules      List the schedules.
     """
@@ -223,6 +225,7 @@ def _action(
         "show": lambda jobs: jobs.show(first),
         "result": lambda jobs: jobs.result(first, patience_of(timeout_s)),
         "cancel": lambda jobs: jobs.cancel(first),
+        "terminate": lambda jobs: jobs.terminate(first),
         "resume": lambda jobs: jobs.resume(first, force=force),
         "schedules": lambda jobs: jobs.schedules(),
     }

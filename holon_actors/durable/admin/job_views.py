@@ -10,7 +10,7 @@ from typing import Any
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
-from holon_actors.durable.client import JobStore, read_schedules
+from holon_actors.durable.client import JobStore, read_schedules, with_paused_children
 from holon_actors.durable.codec import error_traceback
 from holon_actors.durable.entities import Hosts
 from holon_actors.durable.rows import (
@@ -120,7 +120,7 @@ async def _firsts(jobs: JobStore, lists: Sequence[bytes]) -> list[Head]:
 
 async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str, Any]:
     """Return a job without its steps. Raises `JobNotFound`."""
-    head = (await jobs.find(job_id)).head
+    (head,) = await with_paused_children(jobs.connection, [(await jobs.find(job_id)).head])
     ranges = [
         keys.under(keys.LEASES),
         keys.under(keys.inbox(job_id, head.nonce) + b"e", _EVENTS_SHOWN),
@@ -145,7 +145,7 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
     }
     if cancel and head.status not in FINISHED:
         found["stopping"] = head.stopping or "cancelled"
-    copied = ("version", "priority", "caller", "wake_at", "deadline", "expires_at")
+    copied = ("version", "priority", "caller", "wake_at", "deadline", "expires_at", "paused_child")
     return found | {name: getattr(head, name) for name in copied}
 
 

@@ -6,6 +6,7 @@ from holon_actors.durable.claiming.limits import Limits, Release, Slots
 from holon_actors.durable.claiming.next_jobs import NextJobs
 from holon_actors.durable.claiming.owned_jobs import Claim
 from holon_actors.durable.claiming.polling import Poller
+from holon_actors.durable.claiming.stopping_jobs import StoppingJobs
 from holon_actors.durable.claiming.takeover import Takeover
 from holon_actors.durable.claiming.timers import Timers
 from holon_actors.durable.claiming.unknown_children import UnknownChildren
@@ -19,6 +20,7 @@ __all__ = [
     "Poller",
     "Release",
     "Slots",
+    "StoppingJobs",
     "Takeover",
     "Timers",
     "UnknownChildren",

@@ -10,6 +10,8 @@ from holon_actors.durable.rows import Head
 
 __all__ = ["Capacity"]
 
+_STOPPING_MAX = 1_000  # jobs whose cleanup runs or waits for a slot
+
 
 class Capacity:
     """The free slots of an engine. `on_free` is called when a queued job would find one."""
@@ -24,6 +26,7 @@ class Capacity:
         self._used_by_job: dict[str, int] = {}
         self._blocked: set[str] = set()  # jobs whose steps wait for limits of their own
         self._blocked_by_flow: Counter[str] = Counter()
+        self._stopping: set[str] = set()  # they count apart, so that other jobs run meanwhile
 
     @property
     def free_slots(self) -> int:
@@ -35,6 +38,11 @@ class Capacity:
         """False during a shutdown, and until a lease that has expired is written again."""
         return not self.is_draining and self._leases.is_held
 
+    @property
+    def takes_stopping_jobs(self) -> bool:
+        """True if the engine loads further jobs to stop them, for which it needs no free slot."""
+        return self.takes_jobs and len(self._stopping) < _STOPPING_MAX
+
     def is_blocked(self, flow: str) -> bool:
         """Return whether enough jobs of a flow wait for limits already."""
         return self._blocked_by_flow[flow] >= self._max_concurrency
@@ -45,6 +53,9 @@ class Capacity:
 
     def note_use(self, job: Head, slots: int, *, is_blocked: bool = False) -> None:
         """Note how many slots a job uses, and whether its steps wait for limits of their own."""
+        if job.stopping:
+            (self._stopping.add if slots else self._stopping.discard)(job.id)
+            slots = 0
         freed = self._used_by_job.pop(job.id, 0) - slots
         self._used -= freed
         if slots:

@@ -72,11 +72,18 @@ class NextJobs:
         claims = []
         for row in await self._connection.get(chosen, retry_config_errors=True):
             job = self._unreadable.job_of(row)
-            if job and job.head.ready_at is not None and capacity.free_slots > 0:
+            if job is None or job.head.ready_at is None or capacity.free_slots <= 0:
+                continue
+            if not job.head.stopping or capacity.takes_stopping_jobs:
                 claims.append(self._claim(job))
         # Or the next poll would find these jobs again.
         await asyncio.gather(*(each for each in claims if each is not None))
-        return bool(chosen) and capacity.has_backlog and capacity.free_slots > 0
+        return (
+            bool(chosen)
+            and capacity.takes_stopping_jobs
+            and capacity.has_backlog
+            and capacity.free_slots > 0
+        )
 
     async def _in_order(
         self, read: QueueRead, rows_by_flow: Sequence[Sequence[Row]]

@@ -1,9 +1,10 @@
-"""Polls the store with one read, and passes the rows to leases, takeover, timers and next jobs."""
+"""Polls the store with one read, and passes the rows to the parts of claiming."""
 
 from __future__ import annotations
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.next_jobs import NextJobs
+from holon_actors.durable.claiming.stopping_jobs import StoppingJobs
 from holon_actors.durable.claiming.takeover import Takeover
 from holon_actors.durable.claiming.timers import Timers
 from holon_actors.durable.connection import POLL_S, Idle, StoreConnection
@@ -24,20 +25,26 @@ class Poller:
         takeover: Takeover,
         timers: Timers,
         next_jobs: NextJobs,
+        stopping_jobs: StoppingJobs,
     ) -> None:
         self._connection = connection
         self._leases = leases
         self._takeover = takeover
         self._timers = timers
         self._next_jobs = next_jobs
+        self._stopping_jobs = stopping_jobs
 
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""
         queue = self._next_jobs.plan_read()
-        ranges = [keys.under(keys.LEASES), self._timers.due_range(), *queue.ranges]
-        ranges += self._leases.orphan_ranges()
+        ranges = [
+            keys.under(keys.LEASES),
+            self._timers.due_range(),
+            self._stopping_jobs.next_range(),
+        ]
+        ranges += [*queue.ranges, *self._leases.orphan_ranges()]
         snapshot = await self._connection.read(ranges, retry_config_errors=True)
-        leases, timers, *rest = snapshot.rows
+        leases, timers, stopping, *rest = snapshot.rows
         queued = rest[: len(queue.flows)]
         orphans = [row for rows in rest[len(queue.flows) :] for row in rows]
 
@@ -45,5 +52,6 @@ class Poller:
         if orphans:
             has_more |= await self._takeover.recover(orphans)
         has_more |= await self._timers.wake_jobs(timers)
+        has_more |= await self._stopping_jobs.claim_all(stopping)
         has_more |= await self._next_jobs.claim_next(queue, queued)
         return 0.0 if has_more else _IDLE

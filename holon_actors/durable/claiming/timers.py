@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.owned_jobs import OwnedJobs
-from holon_actors.durable.client import Unreadable, records_to_stop
+from holon_actors.durable.client import Unreadable, read_records, records_to_stop
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import INBOX_MARKERS, decisions, keys, unpack
 from holon_actors.jobs import FINISHED
@@ -48,11 +48,15 @@ class Timers:
         if not rows:
             return False
         by_job = self._notify_owned_jobs(rows)
-        wanted = [key for job in by_job for key in (keys.head(job[0]), keys.messages(*job))]
+        wanted = [
+            key
+            for job in by_job
+            for key in (keys.head(job[0]), keys.messages(*job), keys.termination(*job))
+        ]
         found = await self._connection.get(wanted, retry_config_errors=True)
         writes = []
-        for job, head, cancel in zip(by_job, found[::2], found[1::2], strict=True):
-            writes += await self._writes_for(job, by_job[job], head, cancel is not None)
+        for at, (job, timers) in enumerate(by_job.items()):
+            writes += await self._writes_for(job, timers, *found[3 * at : 3 * at + 3])
         applied = [self._connection.write(write, retry_config_errors=True) for write in writes]
         return any(await asyncio.gather(*applied)) or is_full
 
@@ -69,7 +73,12 @@ class Timers:
         return others
 
     async def _writes_for(
-        self, wanted: tuple[str, bytes], timers: list[Row], head_row: Row | None, is_cancelled: bool
+        self,
+        wanted: tuple[str, bytes],
+        timers: list[Row],
+        head_row: Row | None,
+        cancellation: Row | None,
+        termination: Row | None,
     ) -> list[Write]:
         connection = self._connection
         job = self._unreadable.job_of(head_row)
@@ -83,9 +92,15 @@ class Timers:
                 for row in markers
             ]
         head = job.head
-        if head.owner is not None:
+        if head.owner is not None or self._is_other_engine(head.last_owner):
             return []
-        if head.status not in FINISHED:
+        if head.status not in FINISHED and termination is not None:
+            stopped = await read_records(
+                connection, head.id, results=False, retry_config_errors=True
+            )
+            job.terminate(stopped, connection.now(), self._retention_s)
+        elif head.status not in FINISHED:
+            is_cancelled = cancellation is not None
             records = None
             if is_cancelled:
                 records = await records_to_stop(
@@ -106,3 +121,6 @@ class Timers:
         for each in markers:
             job.put(each.key, None)
         return [job.write(connection.new_row_version())]
+
+    def _is_other_engine(self, engine_id: str | None) -> bool:
+        return engine_id != self._leases.engine_id and engine_id in self._leases.holders

@@ -1,15 +1,17 @@
-"""What callers do with the jobs of a store: submit, await, read, cancel and resume."""
+"""What callers do with the jobs of a store: submit, await, read, cancel, terminate and resume."""
 
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient, JobOptions
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import (
     ID_MAX,
     NewJob,
+    cancelled_child,
     check_can_be_job,
     check_id,
     child_job,
     new_job,
 )
+from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.client.records import read_records, records_to_stop
 from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, StepInfo
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
@@ -31,6 +33,7 @@ __all__ = [
     "StepInfo",
     "StoreConnection",
     "Unreadable",
+    "cancelled_child",
     "check_can_be_job",
     "check_id",
     "child_job",
@@ -39,4 +42,5 @@ __all__ = [
     "read_records",
     "read_schedules",
     "records_to_stop",
+    "with_paused_children",
 ]

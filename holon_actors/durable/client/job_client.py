@@ -264,8 +264,8 @@ class JobClient:
         """Cancel a job, and its children. Raises `JobNotFound`.
 
         The request is stored when this returns. It waits up to 3 s for the job's steps in flight
-        and its `finally` blocks, and returns the status at that time. To wait longer, await the
-        job.
+        and its cleanup, and returns the status at that time. To wait longer, await the job. A job
+        that has finished or is being stopped stays as it is: see `terminate`.
         """
         _check_string("cancel(id)", id)
         jobs = self._jobs
@@ -278,6 +278,18 @@ class JobClient:
                 return info_of((await self._final_state_of(id))[0])
         async with jobs.connection.time_limit(id):
             return info_of((await jobs.find(id)).head)
+
+    async def terminate(self, id: str) -> JobInfo:  # noqa: A002
+        """End a job and its descendants as `cancelled`, without their cleanup. Callers get
+        `JobCancelled`. Raises `JobNotFound`.
+
+        They have ended when this returns, even if no engine has their flows. Async steps in flight
+        are cancelled, and all results of such steps are discarded. A finished job stays as it is.
+        """
+        _check_string("terminate(id)", id)
+        jobs = self._jobs
+        async with jobs.connection.time_limit(id):
+            return info_of(await jobs.terminate(id))
 
     async def send_event(
         self,
@@ -301,8 +313,10 @@ class JobClient:
             return await jobs.send_event(id, name, value, key)
 
     async def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002
-        """Continue a failed or paused job. The step that has failed runs again, and the others keep
-        their results. A job that is queued, running or waiting stays as it is.
+        """Continue a failed or paused job, and its failed and paused descendants. The steps from
+        whose failures it has not recovered run again, and the others keep their results. A job that
+        was cancelled repeats its failed cleanup, and remains cancelled. Of a job that is queued,
+        running or waiting, only the paused descendants are resumed.
 
         `force` accepts a changed flow, steps that ran after the failure, and a second run of a step
         with `idempotent=False`.

@@ -9,25 +9,27 @@ from heapq import merge
 from itertools import islice
 from typing import Protocol, TypeVar
 
+from holon_actors.durable.client.job_trees import find_job, resume_tree, terminate_tree
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.outcomes import Outcomes, not_found
+from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.client.records import read_records, records_to_stop
 from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, info_of, steps_of
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
-    INBOX_MARKERS,
     Event,
     Head,
     JobRows,
     Outcome,
     Peers,
-    Record,
     decisions,
     expiry_of,
     keys,
+    marker_for,
     pack,
+    request_to,
     schedule_key,
     schedule_of,
     unpack,
@@ -79,10 +81,7 @@ class JobStore:
 
     async def find(self, job_id: str) -> JobRows:
         """Return a job. Raises `JobNotFound`."""
-        (row,) = await self.connection.get([keys.head(job_id)])
-        if row is None:
-            raise not_found(job_id)
-        return JobRows.of(row)
+        return await find_job(self.connection, job_id)
 
     async def peers(self) -> Peers:
         """Return the running engines."""
@@ -156,7 +155,7 @@ class JobStore:
         unique = keys.number(row_version)
         mark = keys.event_key(job_id, head.nonce, name, key) + (unique if key is None else b"")
         event_key = keys.events(job_id, head.nonce, name) + keys.time(sent_at) + unique
-        puts = [(event_key, Event(name, data, sent_at).packed()), _marker_for(head, row_version)]
+        puts = [(event_key, Event(name, data, sent_at).packed()), marker_for(head, row_version)]
         if key is None:
             puts.append(expiry_of(mark, sent_at + min(max(self._retention_s, 60), _EVENT_MARK_S)))
         await connection.write(Write(mark, ABSENT, row_version, pack(), puts))
@@ -176,9 +175,7 @@ class JobStore:
                 return head
             if head.owner is not None:
                 request = keys.messages(job_id, head.nonce)
-                await connection.write(
-                    Write(request, ABSENT, row_version, pack(), [_marker_for(head, row_version)])
-                )
+                await connection.write(request_to(head, request, row_version))
                 break
             records = None
             if head.status == "paused":
@@ -189,33 +186,17 @@ class JobStore:
         self._poll_soon()
         return head
 
-    async def resume(self, job_id: str, *, force: bool) -> Head:
-        """Queue a failed or paused job again. Raises `ConfigError` and `JobNotFound`."""
-        connection = self.connection
-        while True:
-            job = await self.find(job_id)
-            if job.head.status in ("queued", "running", "waiting"):
-                return job.head
-            records = await read_records(connection, job_id, results=False)
-            decisions.check_resume(job.head, records, force=force)
-            cause = next((each for each in records if each.seq == job.head.step_seq), None)
-            has_child = cause is not None and await self._resume_child(cause, force=force)
-            decisions.prepare_resume(job, records, connection.now(), force=force)
-            if cause is not None and cause.child is not None and not has_child:
-                cause.status = "cancelled"  # so that a new child replaces it
-            if await connection.write(job.write(connection.new_row_version())):
-                self._poll_soon()
-                return job.head
+    async def terminate(self, job_id: str) -> Head:
+        """Finish a job and its descendants as cancelled. Raises `JobNotFound`."""
+        head = await terminate_tree(self.connection, job_id, self._retention_s)
+        self._poll_soon()
+        return head
 
-    async def _resume_child(self, record: Record, *, force: bool) -> bool:
-        """Resume the child job whose failure a record has. Returns whether it will report again."""
-        (row,) = await self.connection.get([keys.head(record.child)]) if record.child else [None]
-        child = row and Head.of(row.value)
-        if child is None or child.status == "cancelled":
-            return False
-        if child.status != "done":
-            await self.resume(child.id, force=force)
-        return True
+    async def resume(self, job_id: str, *, force: bool) -> Head:
+        """Continue a job and its descendants. Raises `ConfigError` and `JobNotFound`."""
+        head = await resume_tree(self.connection, job_id, force=force)
+        self._poll_soon()
+        return head
 
     # --- reading ---
 
@@ -229,9 +210,10 @@ class JobStore:
         ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
         snapshot = await connection.read(ranges)
         invalid, leases, *outcome = snapshot.rows
+        (head,) = await with_paused_children(connection, [head])
         info = info_of(head)
         reason = head.pause_reason
-        if head.ready_at is not None or head.status == "queued":
+        if reason is None and (head.ready_at is not None or head.status == "queued"):
             reason = Peers.of(leases, snapshot.now).why_queued(head) or None
             info = replace(info, error=reason or "")
         failures = [Outcome.of(row.value) for rows in outcome for row in rows]
@@ -249,6 +231,7 @@ class JobStore:
             engine=head.owner,
             parent=head.parent[0] if head.parent else None,
             caller=head.caller,
+            paused_child=head.paused_child,
         )
 
     async def newest(
@@ -294,7 +277,3 @@ class JobStore:
             name = min(firsts.values())
             found[name] = [prefix + name for prefix, first in firsts.items() if first == name]
             start = keys.after(name)
-
-
-def _marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:
-    return INBOX_MARKERS + keys.number(row_version), pack(head.id, head.nonce)

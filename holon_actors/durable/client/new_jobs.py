@@ -7,14 +7,22 @@ from typing import Any
 
 from holon_actors.durable.codec import encode_input, values
 from holon_actors.durable.replay import compiled
-from holon_actors.durable.rows import Head, JobInput, JobRows, child_nonce, keys
+from holon_actors.durable.rows import Head, JobInput, JobRows, Record, child_nonce, keys
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.serving.catalog import Catalog
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["ID_MAX", "NewJob", "check_can_be_job", "check_id", "child_job", "new_job"]
+__all__ = [
+    "ID_MAX",
+    "NewJob",
+    "cancelled_child",
+    "check_can_be_job",
+    "check_id",
+    "child_job",
+    "new_job",
+]
 
 ID_MAX = 512
 
@@ -41,6 +49,12 @@ class NewJob(JobRows):
             head.wake_at = now + delay_s
         else:
             head.ready_at = now
+
+    def set_parent(self, parent: Head) -> None:
+        """Make it a child job."""
+        self.head.parent = [parent.id, parent.nonce]
+        self.head.root = parent.tree
+        self.head.priority = parent.priority
 
     def is_same_as(self, other: Head) -> bool:
         """Return whether a stored job has the same flow and input."""
@@ -113,9 +127,27 @@ def _of_this_call(head: Head, value: bytes) -> NewJob:
 def child_job(parent: Head, job_id: str, flow: Flow[Any, Any], value: Any, now: float) -> NewJob:
     """Return a child job. Raises `CodecError`."""
     job = new_job(job_id, child_nonce(parent, job_id), flow, value, is_valid=True)
-    job.head.parent = [parent.id, parent.nonce]
-    job.head.priority = parent.priority
+    job.set_parent(parent)
     job.schedule(now)
+    return job
+
+
+def cancelled_child(parent: Head, record: Record, now: float, retention_s: float) -> NewJob:
+    """Return the child job of a record, for one that was cancelled before it was stored."""
+    assert record.child is not None
+    head = Head(
+        id=record.child,
+        nonce=child_nonce(parent, record.child),
+        flow=record.name,
+        version=None,
+        any_version=True,
+        digests=[record.digest],
+        created_at=now,
+        stopping="cancelled",
+    )
+    job = NewJob(head, JobInput(values.dump(None)))
+    job.set_parent(parent)
+    job.finish_stopped((), now, retention_s)
     return job
 
 

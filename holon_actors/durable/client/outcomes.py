@@ -10,6 +10,7 @@ from contextlib import suppress
 from contextvars import Context
 from itertools import count
 
+from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.connection import POLL_S, StoreConnection, idling
 from holon_actors.durable.rows import Head, Outcome, Peers, keys
 from holon_actors.errors import ConfigError
@@ -25,7 +26,7 @@ _UNCLAIMED_S = 5.0
 
 _log = logging.getLogger("holon_actors.durable")
 
-FinalState = tuple[Head, Outcome | None]  # a paused job has no outcome
+FinalState = tuple[Head, Outcome | None]  # no outcome if it or a descendant is paused
 
 
 def not_found(job_id: str) -> JobNotFound:
@@ -138,7 +139,12 @@ class Outcomes:
         """Return the rows of jobs, each with its outcome from the same snapshot."""
         wanted = [key(job_id) for job_id in job_ids for key in (keys.head, keys.outcome)]
         rows = await self._connection.get(wanted)
-        return [_final_state_of(*each) for each in zip(job_ids, rows[::2], rows[1::2], strict=True)]
+        states = [
+            _final_state_of(*each) for each in zip(job_ids, rows[::2], rows[1::2], strict=True)
+        ]
+        found = [each[0] for each in states if not isinstance(each, Exception)]
+        heads = iter(await with_paused_children(self._connection, found))
+        return [each if isinstance(each, Exception) else (next(heads), each[1]) for each in states]
 
 
 def _final_state_of(job_id: str, head: Row | None, outcome: Row | None) -> FinalState | Exception:
@@ -151,4 +157,4 @@ def _final_state_of(job_id: str, head: Row | None, outcome: Row | None) -> Final
 
 
 def _is_final(head: Head) -> bool:
-    return head.status in FINISHED or head.status == "paused"
+    return head.status in FINISHED or head.pause_reason is not None

@@ -38,9 +38,23 @@ async def read_records(
 async def records_to_stop(
     connection: StoreConnection, head: Head, peers: Peers, *, retry_config_errors: bool = False
 ) -> list[Record] | None:
-    """Return the records of a cancelled job if no engine could run its `finally` blocks."""
-    if head.status != "paused" or peers.has(head.flow):
+    """Return the records of a paused job that is cancelled, if no engine could run its cleanup."""
+    if head.status != "paused" or head.stopping or peers.has(head.flow):
+        return None
+    if head.parent is not None and await _has_engine_above(connection, head, peers):
         return None
     return await read_records(
         connection, head.id, results=False, retry_config_errors=retry_config_errors
     )
+
+
+async def _has_engine_above(connection: StoreConnection, head: Head, peers: Peers) -> bool:
+    """Return whether an engine has the flow of an ancestor. It also runs unregistered children."""
+    while head.parent is not None:
+        (row,) = await connection.get([keys.head(head.parent[0])])
+        if row is None:
+            return False
+        head = Head.of(row.value)
+        if peers.has(head.flow):
+            return True
+    return False

@@ -55,12 +55,12 @@ class DurableJobDetails:
     engine: str | None = None  # the id of its owner
     parent: str | None = None  # the id of the job that has started it
     caller: str | None = None
+    paused_child: str | None = None  # the id of a descendant, for the reason "child-paused"
 
 
 def info_of(head: Head) -> JobInfo:
     """Return the summary of a job. `done` counts its steps."""
     is_finished = head.status in FINISHED
-    is_paused = head.status == "paused"
     return JobInfo(
         id=head.id,
         flow=head.flow,
@@ -72,7 +72,7 @@ def info_of(head: Head) -> JobInfo:
         accepted_at=head.created_at,
         finished_at=head.stopped_at if is_finished else None,
         retries=head.retries,
-        error=f"{head.pause_reason}: {head.error}" if is_paused else head.error,
+        error=f"{head.pause_reason}: {head.error}" if head.pause_reason else head.error,
     )
 
 

@@ -14,6 +14,7 @@ from holon_actors.actors import ActorSystem, Request, register_message
 from holon_actors.durable.client import JobStore, check_id
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
+from holon_actors.durable.replay import mark_as_message
 from holon_actors.durable.rows import Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
@@ -320,4 +321,5 @@ def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
         return await router.ask(ref._name, message, timeout_s, message_id, None, job=step.job_id)
 
     made: Flow[Any, Any] = flow(run, name=f"{entity_type}.{verb}", isolation="loop")
+    mark_as_message(made)
     return made

@@ -11,20 +11,16 @@ import asyncio
 import logging
 from typing import Any, Literal, Protocol
 
-from holon_transports.errors import CodecError
-
 from holon_actors.durable.client import NewJob, read_records
-from holon_actors.durable.codec import dump_error, values
-from holon_actors.durable.host.job_calls import count_job
+from holon_actors.durable.host.final_states import finish_job, pause_job
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
-from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, Start, pause_for
+from holon_actors.durable.host.waits import WaitResult
+from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, Start
 from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Record, keys
 from holon_actors.flows import Flow
-from holon_actors.jobs import JobStatus
-from holon_actors.runtime.errors import ExecutionCancelled
 
 __all__ = ["JobRun"]
 
@@ -79,10 +75,10 @@ class JobRun:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due: float | None = None
         self._waiting_since: float | None = None
-        self._is_stopping = False  # steps and children were asked to stop
+        self._finished: Finished | None = None  # the job still waits for what it has cancelled
         self._is_released = False  # the engine shuts down, or needs the memory
         # Why the code was closed, and whether the last write has been made.
-        self._close_reason: Pause | Finished | Literal["released"] | None = None
+        self._close_reason: Pause | Finished | Literal["released", "terminated"] | None = None
         self._is_closed = False
         self._outcome: Outcome | None = None
 
@@ -118,6 +114,7 @@ class JobRun:
         self.journal.note_interruptions(records)
         self._program = Program(self._flow, self.head, given, records, self._services.context)
         self.journal.replay = self._program.replay
+        self.operations.children.load(records)
         self.wake()
 
     # --- what happens ---
@@ -141,10 +138,14 @@ class JobRun:
 
     def note_inbox_marker(self, key: bytes) -> None:
         """Note a marker that the job's inbox has a new row. The job deletes it after its read."""
-        if key not in self._markers and not self.is_closing:
-            self._markers[key] = None
+        if key in self._markers:
+            return
+        self._markers[key] = None
+        if not self.is_closing:
             self._must_read = True
-            self.wake()
+        elif not self._is_closed:  # it waits for a step; the write fails if it was terminated
+            self.journal.rows.is_changed = True
+        self.wake()
 
     def confirm_ownership(self) -> None:
         """Write the job's row. If another engine has taken the job over, the write is rejected, and
@@ -170,9 +171,23 @@ class JobRun:
 
     def pause(self, pause: Pause) -> None:
         """Pause the job when its steps in flight have finished."""
-        if self._close_reason is None:
+        if self._close_reason is not None:
+            return
+        if self.head.may_skip_cleanup and self._finished is None:
+            self._services.report.skipped_cleanup(self.head, pause)
+            self._finish(Finished(None, None, was_cancelled=True))
+        elif not self.head.may_skip_cleanup:
             self._close_reason = pause
-            self.wake()
+        self.wake()
+
+    def _finish(self, finished: Finished) -> None:
+        """Finish the job once its steps and children have."""
+        self._finished = finished
+        if self._program is None:
+            self._close_reason = finished
+        else:
+            self._program.close()
+            self.operations.cancel_records()
 
     def release(self) -> None:
         """Start no further step, and release the job when those in flight have finished."""
@@ -187,7 +202,6 @@ class JobRun:
         self._close_reason = self._close_reason or "released"
         for step in self.operations.steps.values():
             step.stop()
-        self.operations.stopping.clear()
         self._services.connection.loop.call_soon(
             self._close_without_steps, context=self._services.context
         )
@@ -209,8 +223,7 @@ class JobRun:
         self.operations.close()
         self.close_code()
         for step in self.operations.steps.values():
-            if step.can_be_cancelled or not step.has_started:
-                step.stop()
+            step.stop()
         for handle in (self._timer, self._reading):
             if handle is not None:
                 handle.cancel()
@@ -222,7 +235,7 @@ class JobRun:
             self._runner.poll_soon()
         if self.journal.is_fenced:
             if self._program is not None and not self._is_closed and not self._is_gone:
-                _log.warning("job %r was taken over by another engine", self.head.id)
+                _log.warning("job %r was terminated, or taken over by another engine", self.head.id)
             self.drop()
         elif self._is_closed and self.journal.is_idle:
             self.drop()
@@ -254,7 +267,7 @@ class JobRun:
         operations = self.operations
         is_over = self._services.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
-            event = program.advance(is_over)
+            event = program.advance(is_over) if self._finished is None else None
             self._take_changes(program)
             if isinstance(event, str):
                 break
@@ -262,17 +275,25 @@ class JobRun:
                 self._note_caught_up(program)
                 for call in event.calls:
                     operations.accept(call)
+            elif isinstance(event, Pause):
+                self.pause(event)
             elif event is not None:
-                self._close_reason = self._close_reason or event
-            elif not self._make_progress(program):
+                self._finish(event)
+            elif not self._is_over and not self._make_progress(program):
                 self._wait()
                 return
+            if self._is_over:
+                self._close_reason = self._close_reason or self._finished
             if self._close_reason is not None:
                 return
             if is_over():
                 break
         self.head.status = "running"  # so that a shutdown queues it
         self.wake()
+
+    @property
+    def _is_over(self) -> bool:
+        return self._finished is not None and self.operations.has_finished
 
     def _take_changes(self, program: Program) -> None:
         for call in program.withdrawn:
@@ -297,8 +318,9 @@ class JobRun:
         """Give the code a new result, or launch its steps. Returns False if it has to wait."""
         operations = self.operations
         waits = self.operations.waits
-        if self.head.stopping and program.stop_record is None:
-            return self._stop(program)
+        if self.head.stopping and program.stop_record is None and not program.code.has_returned:
+            program.stop(self.journal.stop())
+            return True
         if operations.results:
             self._deliver(program, operations.results.popleft())
             return True
@@ -318,11 +340,18 @@ class JobRun:
         deadline = None if head.stopping else head.deadline
         if deadline is not None and deadline <= min(waits.read_at, (result or [deadline])[0]):
             head.stopping = "timeout"
-        elif result is None or (result.call is None and not program.replay.is_complete):
+        elif result is None or not self._may_take(program, result):
             return False
         elif (call := self.operations.record(result)) is not None:
             self._deliver(program, call)
         return True
+
+    def _may_take(self, program: Program, result: WaitResult) -> bool:
+        """Return False for the outcome of a child that a replay has still to ask for."""
+        if result.call is not None or self._finished is not None or program.replay.is_complete:
+            return True
+        waits = self.operations.waits
+        return result.key is not None and waits.has_child(waits.nonce_in(result.key))
 
     def _deliver(self, program: Program, call: Call) -> None:
         if not call.future.done():
@@ -330,46 +359,17 @@ class JobRun:
             self.journal.receive(call.record)
             program.deliver(call)
 
-    def _stop(self, program: Program) -> bool:
-        """Cancel the function, once its steps and children have finished."""
-        operations = self.operations
-        waits = self.operations.waits
-        if operations.creating:
-            return False
-        if not self._is_stopping:
-            self._is_stopping = True
-            for call, step in operations.steps.items():
-                (step.stop if step.can_be_cancelled or call.has_lost else step.hold_back)()
-            for call in waits.children:
-                assert call.record is not None
-                if call in operations.pending:  # it may never have been stored
-                    waits.remove(call)
-                self.journal.rows.cancel_child(call.record)
-        if self._is_unread or self._must_read or waits.needs_read:
-            self._read_soon()
-        while self._reading is None and (result := waits.peek(only_children=True)):
-            operations.record_stopped_child(result)
-        if waits.children or any(not call.has_lost for call in operations.steps):
-            if waits.needs_read:
-                self._read_soon()
-            return False
-        program.stop(self.journal.stop())
-        return True
-
     def _wait(self) -> None:
         """Wait for the next thing to happen, in memory or not."""
         operations = self.operations
         waits = self.operations.waits
         head = self.head
-        is_busy = bool(operations.creating) or any(not c.has_lost for c in operations.steps)
-        is_waiting = not (is_busy or operations.pending or operations.results)
+        is_busy = operations.is_busy
+        is_waiting = not (is_busy or operations.has_work)
         head.status = "waiting" if is_waiting else "running"
         now = self._services.connection.local_time()
         self._waiting_since = (self._waiting_since or now) if is_waiting else None
-        times = (
-            None if self._is_stopping_now else waits.due,
-            None if head.stopping else head.deadline,
-        )
+        times = (waits.due, None if head.stopping else head.deadline)
         due = min((at for at in times if at is not None), default=None)
         is_settled = is_waiting and self._reading is None and not operations.steps
         if is_waiting:
@@ -384,10 +384,6 @@ class JobRun:
         load = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
         self._services.capacity.note_use(head, load, is_blocked=is_blocked)
         self._runner.note_waiting(self, is_waiting=is_waiting)
-
-    @property
-    def _is_stopping_now(self) -> bool:
-        return self._is_stopping and self._program is not None and not self._program.stop_record
 
     def _has_waited_enough(self, due: float | None, now: float) -> bool:
         assert self._waiting_since is not None
@@ -438,6 +434,8 @@ class JobRun:
         self._is_unread = False
         if self.is_closing:
             return
+        if waits.is_terminated:
+            self._close_reason = "terminated"
         if waits.is_cancelled and not head.stopping:
             head.stopping = "cancelled"
         for key in markers:
@@ -451,12 +449,12 @@ class JobRun:
         """Close the code, and make the last write when the steps in flight have finished."""
         operations = self.operations
         self.close_code()
-        for call, step in operations.steps.items():
-            is_unwanted = isinstance(self._close_reason, Finished) and not call.subject.at_most_once
-            (step.stop if is_unwanted and step.can_be_cancelled else step.hold_back)()
+        for step in operations.steps.values():
+            step.hold_back()
         self._services.capacity.note_use(self.head, self.needing_slots)
         self._runner.note_waiting(self, is_waiting=False)
-        if not operations.creating and all(call.has_lost for call in operations.steps):
+        is_terminated = self._close_reason == "terminated"
+        if not (operations.children.is_busy if is_terminated else operations.is_busy):
             self._close_rows()
 
     def close_code(self) -> None:
@@ -474,63 +472,31 @@ class JobRun:
         if self._is_closed:
             return
         self._is_closed = True
-        rows = self.journal.rows
+        journal = self.journal
         reason = self._close_reason
         now = self._services.connection.now()
-        records = self.journal.replay.records.values()
-        retention_s = self._services.retention_s
-        if reason == "released":
-            self._release_rows(now)
-        elif self.head.stopping:
-            self._outcome = rows.finish_stopped(records, now, retention_s)
-            self._name_step(reason.cause if isinstance(reason, Finished) else None)
-            self._services.report.stopped(self.head, reason)
-        elif isinstance(reason, Finished):
-            self._finish(reason, now)
+        if isinstance(reason, Finished):
+            job_input = ... if self._program is None else self._program.input
+            self._outcome = finish_job(journal, self._services, reason, job_input)
+        elif isinstance(reason, Pause):
+            pause_job(journal, reason, now)
+        elif reason == "terminated":
+            records = list(journal.replay.records.values())
+            self._outcome = journal.rows.terminate(records, now, self._services.retention_s)
         else:
-            assert isinstance(reason, Pause)
-            self._pause_rows(reason, now)
-        self.journal.rows.is_changed = True
+            self._release_rows(now)
+        journal.rows.is_changed = True
 
     def _release_rows(self, now: float) -> None:
         operations = self.operations
         waits = self.operations.waits
         is_behind = self._is_unread or self._must_read or self._reading is not None
-        has_work = bool(operations.pending or operations.results or waits.needs_read)
+        has_work = operations.has_work or operations.is_busy or waits.needs_read
         if self._services.capacity.is_draining:
             # The next owner learns the flows of unregistered children by a replay.
             peers = self._services.leases.peers
-            has_work |= any(not peers.has(call.name) for call in waits.children)
+            has_work |= not all(map(peers.has, waits.flows_of_children))
         if self.head.status != "waiting" or is_behind or has_work or waits.peek() is not None:
             self.journal.rows.enqueue(now)
         else:
             self.journal.rows.evict(waits.due)
-
-    def _finish(self, finished: Finished, now: float) -> None:
-        rows = self.journal.rows
-        error = finished.error
-        if isinstance(error, asyncio.CancelledError):
-            error = ExecutionCancelled(self.head.flow)
-        try:
-            data = values.dump(finished.result) if error is None else dump_error(error)
-        except CodecError as unstorable:
-            self._pause_rows(pause_for(unstorable, "its result", None), now)
-            return
-        rows.cancel_unfinished(self.journal.replay.records.values(), now)
-        status: JobStatus = "done" if error is None else "failed"
-        self._outcome = rows.finish(status, data, now, self._services.retention_s)
-        self._name_step(finished.cause)
-        value = ... if self._program is None else self._program.input
-        records = self.journal.replay.records.values()
-        count_job(self._services.steps.engine, self.head, records, error, now, value)
-
-    def _pause_rows(self, pause: Pause, now: float) -> None:
-        self.journal.note_interruptions(list(self.journal.replay.records.values()))
-        self.journal.rows.pause(pause.reason, pause.detail, now)
-        self._name_step(pause.record)
-        self.head.step = pause.step
-
-    def _name_step(self, record: Record | None) -> None:
-        if record is not None:
-            self.head.step_seq = record.seq
-            self.head.step = None if record.kind == "stop" else record.name

@@ -14,6 +14,7 @@ from holon_actors.durable.claiming import (
     Leases,
     NextJobs,
     Poller,
+    StoppingJobs,
     Takeover,
     Timers,
     UnknownChildren,
@@ -27,7 +28,7 @@ from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.replay import Registry
+from holon_actors.durable.replay import Registry, can_find_cleanup
 from holon_actors.durable.rows import Head, JobRows, Outcome
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
@@ -96,6 +97,11 @@ class JobRunner:
         self._make_periodic_tasks()
         registry.on_change = self.leases.renew_soon
         self.tasks.spawn(self._unwind_on_loop_stop())
+        if not can_find_cleanup():
+            _log.warning(
+                "on this version of Python, a cancellation can interrupt the steps of `except` and"
+                " `finally` blocks: upgrade Holon, or wrap them in flows.shield"
+            )
 
     def _make_periodic_tasks(self) -> None:
         connection = self.connection
@@ -107,7 +113,10 @@ class JobRunner:
             connection, self.registry, leases, self.capacity, self.runs, unreadable, self.claim
         )
         children = UnknownChildren(connection, self.registry, leases, unreadable, self.claim)
-        self.poller = Poller(connection, leases, takeover, timers, next_jobs)
+        stopping = StoppingJobs(
+            connection, self.registry, leases, self.capacity, unreadable, self.claim
+        )
+        self.poller = Poller(connection, leases, takeover, timers, next_jobs, stopping)
         self.changed_jobs = ChangedJobs(
             connection=connection,
             registry=self.registry,

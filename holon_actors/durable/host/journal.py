@@ -8,7 +8,7 @@ from collections.abc import Callable
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Call, Replay
-from holon_actors.durable.rows import Head, JobRows, Record
+from holon_actors.durable.rows import Head, JobRows, Outcome, Record
 
 __all__ = [
     "RECORDS_MAX",
@@ -124,7 +124,8 @@ class Journal:
         record.at_most_once = at_most_once
         record.attempts += 1
         record.finished_at = None
-        record.is_exempt = False
+        record.is_exempt = record.is_stopping = call.is_withdrawn
+        record.is_cleanup = call.level > 0
         self.save(record)
         return record
 
@@ -144,9 +145,15 @@ class Journal:
         data = error if isinstance(error, bytes) else dump_error(error)
         self._finish(record, "failed", data, error_text(data))
 
+    def take_outcome(self, record: Record, outcome: Outcome) -> None:
+        """Record the outcome of a child job."""
+        record.failed_in_cleanup = outcome.is_error and outcome.in_cleanup
+        (self.fail if outcome.is_error else self.succeed)(record, outcome.data)
+
     def _finish(self, record: Record, status: str, data: bytes, error: str) -> None:
         record.status = status
         record.error = error
+        record.is_stopping = False
         record.finished_at = self._connection.now()
         record.data = data
         if record.seq in self.replay.records:
@@ -157,6 +164,7 @@ class Journal:
         record.order = self.replay.next_number()
         record.is_inserted = not self.replay.is_complete
         record.is_exempt = False
+        record.protects_cleanup = True
         self.save(record)
 
     def cancel(self, record: Record) -> None:
@@ -184,6 +192,7 @@ class Journal:
             name=self.head.stopping or "",
             at=self._connection.now(),
         )
+        self.head.may_skip_cleanup = False
         self.replay.add(record)
         self.receive(record)
         return record

@@ -6,22 +6,18 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable
-from hashlib import blake2b
-from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client import ID_MAX, NewJob, child_job
-from holon_actors.durable.codec import load_error, values
+from holon_actors.durable.codec import values
+from holon_actors.durable.host.children import Children
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StepRun
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import Call, Pause, pause_for
-from holon_actors.durable.rows import Event, Outcome, Record, child_nonce, keys
-from holon_actors.flows import Flow, FlowTimeout
-from holon_actors.flows.requirements import stages_of
-from holon_actors.jobs import JobCancelled
+from holon_actors.durable.rows import Event, Outcome, Record, keys
+from holon_actors.flows import FlowTimeout
 from holon_actors.serving.errors import OutcomeUnknown
 
 __all__ = ["Operations"]
@@ -36,17 +32,29 @@ class Operations:
         self, run: RunningJob, services: JobServices, create: Callable[..., Awaitable[bool]]
     ) -> None:
         self.waits = Waits(run.head)
-        self.pending: dict[Call, None] = {}  # steps and children that have not been launched
+        self.children = Children(run, services, self.waits, create)
+        self.pending: dict[Call, None] = {}  # calls that have not been launched
         self.steps: dict[Call, StepRun] = {}
-        self.creating: dict[Call, None] = {}  # children whose jobs are being stored
-        # Steps that the code has cancelled. Later ones wait until they have finished, so that a
-        # compensation does not overtake what it undoes.
-        self.stopping: dict[Call, None] = {}
         self.results: deque[Call] = deque()  # recorded, and not yet received by the code
+        self._abandoned: dict[Call, None] = {}  # those of `steps` that nothing waits for
         self._run = run
         self._journal = run.journal
         self._services = services
-        self._create_job = create
+
+    @property
+    def is_busy(self) -> bool:
+        """True while the job has to stay in memory, for a step or for the store."""
+        return len(self.steps) > len(self._abandoned) or self.children.is_busy
+
+    @property
+    def has_work(self) -> bool:
+        """True if there is a result to deliver, or a call to launch."""
+        return bool(self.results) or not all(map(_must_wait, self.pending))
+
+    @property
+    def has_finished(self) -> bool:
+        """True once nothing that the job has started has to be awaited."""
+        return not (self.is_busy or self.pending or self.waits.stopping)
 
     # --- starting ---
 
@@ -59,12 +67,16 @@ class Operations:
             self._run.pause(
                 Pause("too-large", call.name, f"it has {RECORDS_MAX:,} records: {advice}")
             )
+        elif call.is_blocked and (call.kind == "loop" or (call.kind == "timeout" and is_new)):
+            # Or the loop would discard cancelled work, and the wait would use up the time limit.
+            self.pending[call] = None
         elif call.kind == "loop":
             self._checkpoint(call)
         elif record is not None and record.has_result:
             self.results.append(call)
         elif call.kind in ("step", "child"):
-            self._accept_work(call)
+            if call.kind == "step" or not self.children.attach(call):
+                self.pending[call] = None
         else:
             if is_new:
                 record = self._journal.start_attempt(call, "waiting")
@@ -72,15 +84,6 @@ class Operations:
                 if call.kind == "sleep":
                     self._journal.rows.save_result(record, values.dump(call.subject.length))
             self.waits.add(call)
-
-    def _accept_work(self, call: Call) -> None:
-        record = call.record
-        if record is not None and record.child is not None and record.status != "cancelled":
-            self._services.registry.add_fallback(call.subject)
-            self.waits.add(call, child_nonce(self._run.head, record.child))
-            if record.status == "waiting":
-                return
-        self.pending[call] = None
 
     def _due(self, call: Call) -> float | None:
         connection = self._services.connection
@@ -126,106 +129,102 @@ class Operations:
         self.results.append(call)
 
     def launch(self) -> bool:
-        """Launch the pending calls. Returns True if there were any."""
-        if not self.pending or self.stopping:
-            return False
-        calls, self.pending = self.pending, {}
+        """Launch the pending calls that need not wait. Returns True if there were any."""
+        calls = [call for call in self.pending if not _must_wait(call)]
         for call in calls:
-            record = call.record
-            if call.kind == "child":
-                self._launch_child(call)
-            elif record is not None and record.may_have_run and call.subject.at_most_once:
-                record.at_most_once = True
-                self._journal.fail(record, OutcomeUnknown(call.name))
-                self.results.append(call)
-            elif record is not None and record.crashes >= POISON_CRASHES:
-                detail = (
-                    f"step {call.name!r} was in flight during {record.crashes} crashes: check"
-                    " whether it runs out of memory or exits its process. If it holds the GIL or"
-                    ' blocks the event loop for longer than `lease`, give it isolation="process"'
-                )
-                self._run.pause(Pause("poison", call.name, detail, record))
-            elif not self._run.is_closing:
-                self.steps[call] = StepRun(self._run, self._services, call)
-        return True
+            del self.pending[call]
+            if call.kind == "step":
+                self._launch_step(call)
+            elif call.kind == "child" and not (call.record and call.record.has_result):
+                self.children.launch(call)
+            else:
+                self.accept(call)
+        return bool(calls)
 
-    def _launch_child(self, call: Call) -> None:
-        run = self._run
+    def _launch_step(self, call: Call) -> None:
         record = call.record
-        is_new = record is None or record.child is None or record.status == "cancelled"
-        # The attempts of a retry have the same key, and each needs a job of its own.
-        unique = f"{call.key.text} {self._journal.replay.next_number()}"
-        suffix = f"/{call.name[:64]}/{blake2b(unique.encode(), digest_size=6).hexdigest()}"
-        job_id = run.head.id[: ID_MAX - len(suffix)] + suffix
-        if record is not None and record.child is not None and not is_new:
-            job_id = record.child
-        try:
-            assert call.context is not None
-            rows = call.context.copy().run(
-                child_job,
-                run.head,
-                job_id,
-                call.subject,
-                call.value,
-                self._services.connection.now(),
+        if record is not None and record.may_have_run and call.subject.at_most_once:
+            record.at_most_once = True
+            self._journal.fail(record, OutcomeUnknown(call.name))
+            self._take_step(call)
+        elif record is not None and record.crashes >= POISON_CRASHES:
+            detail = (
+                f"step {call.name!r} was in flight during {record.crashes} crashes: check"
+                " whether it runs out of memory or exits its process. If it holds the GIL or"
+                ' blocks the event loop for longer than `lease`, give it isolation="process"'
             )
-        except CodecError as error:
-            run.pause(pause_for(error, f"the input of child {call.name!r}", call.name))
-            return
-        at_most_once = _may_not_repeat(call.subject)
-        self._journal.start_attempt(call, "running", at_most_once=at_most_once).child = job_id
-        if is_new:
-            self.waits.add(call, rows.head.nonce)
-        self.creating[call] = None
-        self._services.tasks.spawn(self._create(run, call, rows))
-
-    async def _create(self, run: RunningJob, call: Call, child: NewJob) -> None:
-        record = call.record
-        assert record is not None
-        try:
-            if await self._journal.durable():
-                self._services.registry.add_fallback(call.subject)
-                await self._create_job(child, retry_config_errors=True)
-                if record.status == "running":
-                    record.status = "waiting"
-                    self._journal.save(record)
-        finally:
-            del self.creating[call]
-            if call.future.cancelled():
-                self._journal.cancel(record)
-            run.wake()
+            self._run.pause(Pause("poison", call.name, detail, record))
+        elif not self._run.is_closing:
+            self.steps[call] = StepRun(self._run, self._services, call)
 
     # --- finishing ---
 
     def close(self) -> None:
         """Forget the job, which starts nothing more. Its steps in flight still finish."""
         del self._run
+        self.children.close()
 
     def step_finished(self, step: StepRun) -> None:
         """Note that an attempt of a step has finished, with or without a result."""
-        call = step.call
-        del self.steps[call]
-        self.stopping.pop(call, None)
-        if call.future.done():
-            return
-        if call.record is not None and call.record.has_result:
+        del self.steps[step.call]
+        self._abandoned.pop(step.call, None)
+        self._take_step(step.call)
+
+    def _take_step(self, call: Call) -> None:
+        """Decide what becomes of a step that is not running."""
+        record = call.record
+        if not call.is_withdrawn and record is not None and record.has_result:
             self.results.append(call)
-        else:
+        elif not call.is_withdrawn or (record and record.is_stopping and record.may_have_run):
             self.pending[call] = None
+        else:
+            call.leave_barriers()
 
     def withdraw(self, call: Call) -> None:
         """Stop what a call has started, as the code no longer waits for it."""
         self.pending.pop(call, None)
         self.waits.remove(call)
-        if (step := self.steps.get(call)) is not None:
-            if step.can_be_cancelled or call.has_lost or not step.has_started:
-                step.stop()
-            else:
-                step.hold_back()
-            if step.can_be_cancelled or not call.has_lost:
-                self.stopping[call] = None
-        if call.record is not None and call not in self.creating:
+        if call.kind == "step":
+            self._withdraw_step(call)
+        elif call.kind == "child":
+            if not self.children.withdraw(call):
+                call.leave_barriers()
+        elif call.record is not None:
             self._journal.cancel(call.record)
+
+    def _withdraw_step(self, call: Call) -> None:
+        record = call.record
+        must_finish = (call.subject.is_message or call.is_shielded) and not call.is_abandoned
+        if record is not None:
+            if must_finish and record.status in ("running", "interrupted"):
+                record.is_stopping = True
+            self._journal.cancel(record)
+        step = self.steps.get(call)
+        if step is None:
+            self._take_step(call)
+            return
+        # If it were interrupted, its outcome would be unknown after a `resume`.
+        may_finish = must_finish or (call.is_left_over and call.subject.at_most_once)
+        if not may_finish and (step.can_be_cancelled or call.has_lost):
+            step.stop()
+        else:
+            step.hold_back()
+        if call.has_lost and step.is_in_thread:
+            self._abandoned[call] = None
+            call.leave_barriers()
+
+    def cancel_records(self) -> None:
+        """Cancel what is left when the code has finished, such as calls of an earlier version."""
+        withdrawn = {call.record for call in (*self.steps, *self.pending) if call.is_withdrawn}
+        for call in [call for call in self.pending if not call.is_withdrawn]:
+            del self.pending[call]
+        for call in tuple(self.waits.calls):
+            self.waits.remove(call)
+        for record in tuple(self._journal.replay.records.values()):
+            if record.has_open_child:
+                self.children.cancel(record)
+            elif not record.has_result and record not in withdrawn:
+                self._journal.rows.cancel_unfinished([record], self._services.connection.now())
 
     def record(self, result: WaitResult) -> Call | None:
         """Record what has happened, and return the call that has its result by that."""
@@ -235,6 +234,12 @@ class Operations:
         self.waits.take(result)
         if result.key is not None:
             journal.rows.put(result.key, None)
+        if (
+            result.key is not None
+            and (nonce := self.waits.nonce_in(result.key)) in self.waits.stopping
+        ):
+            assert isinstance(what, Outcome)
+            self.children.note_stopped(nonce, what)
         if call is None or (isinstance(what, Event) and self._reject_if_invalid(call, result)):
             return None
         record = call.record
@@ -244,7 +249,7 @@ class Operations:
         if isinstance(what, Event):
             journal.succeed(record, what.value)
         elif isinstance(what, Outcome):
-            (journal.fail if what.is_error else journal.succeed)(record, what.data)
+            journal.take_outcome(record, what)
         elif call.kind == "event":
             journal.fail(
                 record, FlowTimeout(f"wait_for_event({call.name})", call.subject.timeout_s)
@@ -252,24 +257,6 @@ class Operations:
         else:
             journal.succeed(record, self._timer_result(call))
         return call
-
-    def record_stopped_child(self, result: WaitResult) -> None:
-        """Record the outcome of a child that was asked to stop. If it was cancelled, it has no
-        result, so that it runs again after a `resume`.
-        """
-        call = self.record(result)
-        outcome = result.what
-        assert isinstance(outcome, Outcome)
-        if call is None or call.record is None:
-            return
-        if outcome.is_error and isinstance(load_error(outcome.data), JobCancelled):
-            call.record.status = "cancelled"
-            call.record.error = ""
-            call.record.is_exempt = True
-            self._journal.rows.save_result(call.record, b"")
-            self.pending[call] = None
-        else:
-            self.results.append(call)
 
     def _reject_if_invalid(self, call: Call, result: WaitResult) -> bool:
         """Move an event to the invalid ones if it is not valid for the call. Returns True if so."""
@@ -296,17 +283,16 @@ class Operations:
             return call.record.inline
         for inner in call.subject[1].calls if call.kind == "timeout" else ():
             record = inner.record
-            if record is not None and not inner.future.done() and _has_started_once(record):
+            is_interrupted = not inner.future.done() and not inner.is_protected_from(call)
+            if record is not None and is_interrupted and _has_started_once(record):
                 return values.dump(record.name)
         return b""
 
 
-def _may_not_repeat(flow: Flow[Any, Any]) -> bool:
-    """Return whether a flow has a step with `idempotent=False`, or a function that may call one."""
-    return any(
-        stage.meta.at_most_once or (stage.meta.durable and not stage.body.parts)
-        for stage in stages_of(flow)
-    )
+def _must_wait(call: Call) -> bool:
+    """Return whether cancelled work has to finish first, such as the child that a call replaces."""
+    record = call.record
+    return call.is_blocked or (call.kind == "child" and record is not None and record.is_stopping)
 
 
 def _has_started_once(record: Record) -> bool:

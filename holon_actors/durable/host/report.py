@@ -6,7 +6,7 @@ import logging
 from collections import Counter
 
 from holon_actors.durable.codec import load_error
-from holon_actors.durable.replay import Finished, Pause, Step
+from holon_actors.durable.replay import Pause, Step
 from holon_actors.durable.rows import Event, Head, Outcome
 from holon_actors.errors import Rejected
 
@@ -37,12 +37,9 @@ class Report:
                 level = logging.INFO if is_expected else logging.WARNING
                 _log.log(level, "job %r of flow %r has failed: %r", head.id, head.flow, head.error)
 
-    def stopped(self, head: Head, reason: object) -> None:
-        """Note what went wrong while a job was being cancelled."""
-        if isinstance(reason, Pause):
-            _log.warning("job %r stops without running its cleanup: %s", head.id, reason.detail)
-        elif isinstance(reason, Finished) and isinstance(reason.error, Exception):
-            _log.warning("the cleanup of job %r has failed", head.id, exc_info=reason.error)
+    def skipped_cleanup(self, head: Head, pause: Pause) -> None:
+        """Note a job that was cancelled while it was paused, and has paused again."""
+        _log.warning("job %r stops without running its cleanup: %s", head.id, pause.detail)
 
     def interrupted(self, head: Head, step: Step, error: BaseException) -> None:
         """Note a step that a signal has interrupted."""

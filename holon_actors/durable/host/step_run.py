@@ -130,10 +130,14 @@ class StepRun:
         return self._execution
 
     @property
+    def is_in_thread(self) -> bool:
+        """True once the step's function has been given to a thread."""
+        return self._execution is not None and self._execution.isolation == "thread"
+
+    @property
     def can_be_cancelled(self) -> bool:
         """True for an async step that is not in a thread."""
-        is_in_thread = self._execution is not None and self._execution.isolation == "thread"
-        return self._step.flow.is_async and not is_in_thread
+        return self._step.flow.is_async and not self.is_in_thread
 
     def hold_back(self) -> None:
         """Cancel the step if its function has not been called yet."""
@@ -251,6 +255,8 @@ class StepRun:
         except asyncio.CancelledError:
             if self._task is not None and self._task.cancelling():
                 raise
+        if self._is_stopped:  # such as in a process, which takes a moment to exit
+            await execution.host.wait_for_attempt(execution)
         return self._result_of(execution)
 
     # --- for both ---
@@ -337,6 +343,7 @@ class StepRun:
         try:
             self._run.journal.succeed(record, values.dump(result))
         except CodecError as error:
+            record.is_stopping = False
             if not self.call.future.done():
                 self._run.pause(pause_for(error, f"the result of step {name!r}", name, record))
 

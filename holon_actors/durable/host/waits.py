@@ -12,7 +12,7 @@ from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
 from holon_actors.durable.replay import Call
-from holon_actors.durable.rows import Event, Head, Outcome, keys
+from holon_actors.durable.rows import Event, Head, Outcome, Record, keys
 from holon_actors.storage.store import Range, Snapshot
 
 __all__ = ["WaitResult", "Waits"]
@@ -27,7 +27,7 @@ class WaitResult(NamedTuple):
     """A timer, an event or the outcome of a child, for the call that waits for it."""
 
     at: float
-    call: Call | None  # None if nothing waits for this outcome of a child any more
+    call: Call | None  # None for the outcome of a child that the code no longer waits for
     key: bytes | None = None  # the row in the inbox; None for a timer
     what: Event | Outcome | None = None
 
@@ -37,7 +37,9 @@ class Waits:
 
     def __init__(self, head: Head) -> None:
         self.calls: dict[Call, bytes | None] = {}  # with the nonce of a child
+        self.stopping: dict[bytes, Record] = {}  # the cancelled children, by their nonce
         self.is_cancelled = False
+        self.is_terminated = False
         self.read_at = 0.0  # the store's time at the last read
         self._job = head.id, head.nonce
         self._timers: list[tuple[float, int, Call]] = []
@@ -80,14 +82,23 @@ class Waits:
             heapify(self._timers)
 
     @property
-    def children(self) -> list[Call]:
-        """The calls that wait for a child job."""
-        return list(self._by_nonce.values())
+    def flows_of_children(self) -> set[str]:
+        """The flows of the child jobs that the job waits for."""
+        running = {call.name for call in self._by_nonce.values()}
+        return running | {record.name for record in self.stopping.values()}
+
+    def has_child(self, nonce: bytes) -> bool:
+        """Return whether the job waits for the outcome of a child."""
+        return nonce in self._by_nonce or nonce in self.stopping
+
+    def nonce_in(self, key: bytes) -> bytes:
+        """Return the nonce of the child whose outcome has this key."""
+        return key[len(keys.messages(*self._job)) :]
 
     @property
     def has_only_timers(self) -> bool:
         """True if no message can complete a wait."""
-        return not self._by_name and not self._by_nonce
+        return not (self._by_name or self._by_nonce or self.stopping)
 
     @property
     def due(self) -> float | None:
@@ -122,9 +133,15 @@ class Waits:
         """Replace what is known of the inbox."""
         messages, *events = snapshot.rows
         cancel = keys.messages(*self._job)
+        terminate = keys.termination(*self._job)
         self.read_at = snapshot.now
         self.is_cancelled = any(row.key == cancel for row in messages)
-        outcomes = [(row.key, Outcome.of(row.value)) for row in messages if row.key != cancel]
+        self.is_terminated = any(row.key == terminate for row in messages)
+        outcomes = [
+            (row.key, Outcome.of(row.value))
+            for row in messages
+            if row.key not in (cancel, terminate)
+        ]
         self._outcomes = deque(sorted(outcomes, key=lambda each: each[1].at))
         self._has_more = {None} if len(messages) == _MESSAGES else set()
         self._has_too_many = names is None and len(events[0]) == self._events_limit
@@ -156,18 +173,17 @@ class Waits:
             heappop(self._firsts)
         return None
 
-    def peek(self, *, only_children: bool = False) -> WaitResult | None:
+    def peek(self) -> WaitResult | None:
         """Return the earliest thing that has happened, by the last read."""
         found = []
         if self._outcomes:
             key, outcome = self._outcomes[0]
-            nonce = key[len(keys.messages(*self._job)) :]
-            found.append(WaitResult(outcome.at, self._by_nonce.get(nonce), key, outcome))
-        if not only_children:
-            if (event := self._first_event()) is not None:
-                found.append(event)
-            if (due := self.due) is not None and due <= self.read_at:
-                found.append(WaitResult(due, self._timers[0][2]))
+            call = self._by_nonce.get(self.nonce_in(key))
+            found.append(WaitResult(outcome.at, call, key, outcome))
+        if (event := self._first_event()) is not None:
+            found.append(event)
+        if (due := self.due) is not None and due <= self.read_at:
+            found.append(WaitResult(due, self._timers[0][2]))
         return min(found, key=lambda each: each.at, default=None)
 
     def take(self, result: WaitResult) -> None:

@@ -14,7 +14,18 @@ from holon_actors.flows import Flow
 if TYPE_CHECKING:
     from holon_actors.durable.replay.program import Program
 
-__all__ = ["Attempts", "Call", "Key", "Limit", "Permit", "Place", "Step", "Watch", "current_place"]
+__all__ = [
+    "Attempts",
+    "Barrier",
+    "Call",
+    "Key",
+    "Limit",
+    "Permit",
+    "Place",
+    "Step",
+    "Watch",
+    "current_place",
+]
 
 
 class Limit(NamedTuple):
@@ -50,6 +61,7 @@ class Step(NamedTuple):
     isolation: Any  # of the composition around it, or None
     limits: tuple[Limit, ...]
     at_most_once: bool
+    is_message: bool  # to an entity, which may apply it whatever becomes of the step
 
 
 @dataclass(slots=True)
@@ -89,6 +101,13 @@ class Watch:
     has_lost: bool = False
 
 
+@dataclass(slots=True, eq=False)
+class Barrier:
+    """Calls that were cancelled together, and whose work has not finished yet."""
+
+    calls: dict[Call, None] = field(default_factory=dict)
+
+
 class Place(NamedTuple):
     """Where in a job the running code is."""
 
@@ -100,6 +119,7 @@ class Place(NamedTuple):
     watches: tuple[Watch, ...] = ()
     permits: tuple[Permit, ...] = ()
     task_sets: tuple[set[object], ...] = ()  # for each loop around it, the tasks started in it
+    is_shielded: bool = False  # by `flows.shield`
 
 
 current_place: ContextVar[Place] = ContextVar("holon_job_place")
@@ -125,6 +145,12 @@ class Call:
     record: Record | None = None
     # Those of its place that had not lost yet. What a `finally` block calls after a loss is wanted.
     watches: tuple[Watch, ...] = ()
+    level: int = 0  # see `JobTask`
+    barriers: tuple[Barrier, ...] = ()  # that it waits for
+    holds: tuple[Barrier, ...] = ()  # that wait for it
+    is_withdrawn: bool = False  # the code no longer waits for it
+    is_left_over: bool = False  # it was withdrawn only because the function had finished
+    is_shielded: bool = False  # by `asyncio.shield`, from the end of the function
 
     @property
     def loop(self) -> int:
@@ -140,3 +166,25 @@ class Call:
     def has_lost(self) -> bool:
         """True if a timeout around the call has expired, or another branch has won its race."""
         return any(watch.has_lost for watch in self.watches)
+
+    @property
+    def is_abandoned(self) -> bool:
+        """True for a thread or a message that has lost, which is neither stopped nor awaited."""
+        if self.kind != "step" or not self.has_lost:
+            return False
+        return bool(self.subject.is_message or not self.subject.flow.is_async)
+
+    @property
+    def is_blocked(self) -> bool:
+        """True while it has to wait for cancelled work."""
+        return any(barrier.calls for barrier in self.barriers)
+
+    def is_protected_from(self, timeout: Call) -> bool:
+        """Return whether it is cleanup of a handler within a timeout, which then has to wait."""
+        return self.level > timeout.level and (self.kind == "step" or self.place.is_shielded)
+
+    def leave_barriers(self) -> None:
+        """Note that its work has finished."""
+        for barrier in self.holds:
+            del barrier.calls[self]
+        self.holds = ()

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.replay.calls import Attempts, Place, Watch, current_place
+from holon_actors.durable.replay.tasks import JobTask, current_job_task
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok
 from holon_actors.flows._body import AsyncCall, Wiring
@@ -80,6 +82,18 @@ def waiting_for_event(body: EventBody) -> AsyncCall:
 # --- failures ---
 
 
+def _watch_cancellations() -> Callable[[], bool]:
+    """Return a function that is True once a cancellation has reached the running task. An error is
+    then that of its cleanup, and no reason to do the work again.
+    """
+    task = current_job_task()
+    cancellations = current_place.get().program.code.cancellations
+    before = cancellations.last_delivery(task)
+    return lambda: (
+        cancellations.last_delivery(task) is not before and not cancellations.is_deferred(task)
+    )
+
+
 def _retry(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     body: Any = flow.body
     (call,) = calls
@@ -89,12 +103,14 @@ def _retry(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         attempts = Attempts(place.attempts)
         program = place.program
         failed = 0
+        is_cancelled = _watch_cancellations()
         while True:
             try:
                 return await run_at(place._replace(attempts=attempts), call, value)
             except Exception as error:
                 failed += 1
-                if isinstance(error, AnyOutcomeUnknown) or not body._again(failed, error):
+                is_final = isinstance(error, AnyOutcomeUnknown) or is_cancelled()
+                if is_final or not body._again(failed, error):
                     raise
                 # Drawn and logged when the backoff starts, and so not again in a replay.
                 wait_s = partial(body._next_wait_s, failed, error)
@@ -108,11 +124,12 @@ def _fallback(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     first, other = calls
 
     async def run(value: Any) -> Any:
+        is_cancelled = _watch_cancellations()
         try:
             return await first(value)
-        except AnyOutcomeUnknown:
-            raise
-        except Exception:  # noqa: BLE001  # any failure is what it is for
+        except Exception as error:
+            if isinstance(error, AnyOutcomeUnknown) or is_cancelled():
+                raise
             return await other(value)
 
     return run
@@ -125,20 +142,19 @@ def _timeout(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     async def run(value: Any) -> Any:
         place = current_place.get()
         watch = Watch()
-        task = asyncio.current_task()
-        assert task is not None
+        task = current_job_task()
         program = place.program
         cancels = task.cancelling()
         timer = program.request("timeout", name, subject=(body.limit_s, watch))
         # A task of its own: before Python 3.13, a `TaskGroup` whose child has failed leaves its
         # task counted as cancelled, which would look like a cancellation from outside.
         inside = place._replace(watches=(*place.watches, watch))
-        work = task.get_loop().create_task(run_at(inside, call, value))
+        work = program.code.loop.create_task(run_at(inside, call, value))
 
         def expire(future: asyncio.Future[Any]) -> None:
             if not work.done() and not future.cancelled():
                 watch.has_lost = True
-                work.cancel()
+                program.code.cancellations.cancel_task(work)
 
         timer.future.add_done_callback(expire)
         try:
@@ -150,9 +166,22 @@ def _timeout(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             step = timer.future.result()
             error = OutcomeUnknown(step) if step else FlowTimeout(body.flow.label, body.limit_s)
             assert timer.record is not None
-            raise program.caused_by(timer.record, error) from None
+            raise program.failures.mark(timer.record, error) from None
         finally:
             program.withdraw(timer)
+
+    return run
+
+
+def _shield(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
+    (call,) = calls
+
+    async def run(value: Any) -> Any:
+        place = current_place.get()
+        code = place.program.code
+        work = code.loop.create_task(run_at(place._replace(is_shielded=True), call, value))
+        code.cancellations.add_shield(work)
+        return await work
 
     return run
 
@@ -253,8 +282,10 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     async def run(value: Any) -> Any:
         place = current_place.get()
         watches = [Watch() for _ in calls]
+        tasks: list[JobTask] = []
 
         async def branch(at: int) -> Any:
+            tasks.append(current_job_task())
             own = watches[at]
             inside = place._replace(scope=f"{place.scope}/{at}", watches=(*place.watches, own))
             result = await run_at(inside, calls[at], value)
@@ -262,16 +293,31 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
                 watch.has_lost = watch is not own
             return result
 
-        outcome = await first_success([branch(at) for at in range(len(calls))])
+        try:
+            outcome = await first_success([branch(at) for at in range(len(calls))])
+        except asyncio.CancelledError:
+            if place.program.code.cancellations.protects_cleanup:
+                await _wait_for_all(tasks)  # it may have been waiting for the losers
+            raise
         if not isinstance(outcome, Ok):
             raise first_of(outcome)
-        for call in (call for watch in watches if watch.has_lost for call in watch.calls):
-            if call.record is not None and not call.record.is_exempt:
-                call.record.is_exempt = True
-                place.program.replay.exempted.append(call.record)
+        _exempt_losers(place, watches)
         return outcome.value
 
     return run if flow.is_async else in_turn
+
+
+def _exempt_losers(place: Place, watches: Sequence[Watch]) -> None:
+    for call in (call for watch in watches if watch.has_lost for call in watch.calls):
+        if call.record is not None and not call.record.is_exempt:
+            call.record.is_exempt = True
+            place.program.replay.exempted.append(call.record)
+
+
+async def _wait_for_all(tasks: Sequence[JobTask]) -> None:
+    while running := [task for task in tasks if not task.done() and task.observer is not None]:
+        with suppress(asyncio.CancelledError):
+            await asyncio.wait(running)
 
 
 # --- loops ---
@@ -329,6 +375,7 @@ _SPECIAL: dict[str, Callable[[AnyFlow, Calls, str], AsyncCall]] = {
     "reduce": _reduce,
     "repeat": _iterating,
     "retry": _retry,
+    "shield": _shield,
     "split": _branches,
     "timeout": _timeout,
 }

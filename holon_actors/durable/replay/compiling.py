@@ -21,8 +21,9 @@ from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.wiring import located
 
-__all__ = ["compiled", "step_name"]
+__all__ = ["compiled", "mark_as_message", "step_name"]
 
+_MESSAGE = "_is_message"
 _PACING = ("rate_limit", "throttle")
 _SINGLE_STEPS = (*_PACING, "memoize", "batch", "debounce")
 
@@ -148,7 +149,15 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         isolation = "loop"
     at_most_once = inherited.at_most_once or any(s.meta.at_most_once for s in stages_of(flow))
     unique = tuple({limit.key: limit for limit in limits}.values())
-    return Step(name, inner, tuple(pacing), isolation, unique, at_most_once and not flow.meta.pure)
+    at_most_once = at_most_once and not flow.meta.pure
+    return Step(name, inner, tuple(pacing), isolation, unique, at_most_once, _MESSAGE in vars(flow))
+
+
+def mark_as_message(flow: Flow[Any, Any]) -> None:
+    """Mark a step that sends a message with an id. As a cancellation cannot take that back, the
+    step runs to its end, and is repeated if a crash interrupts it.
+    """
+    vars(flow)[_MESSAGE] = True
 
 
 def _result_parts(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:

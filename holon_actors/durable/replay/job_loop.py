@@ -21,6 +21,7 @@ from typing import Any, NoReturn
 
 import holon_actors
 from holon_actors.durable.replay.calls import current_place
+from holon_actors.durable.replay.tasks import JobTask, TaskObserver, suspended_frames
 from holon_actors.util.asyncio_private import (
     enter_task,
     leave_task,
@@ -28,10 +29,11 @@ from holon_actors.util.asyncio_private import (
     run_handle,
     running_loop,
     set_running_loop,
+    shielded_in,
     silence_destruction,
 )
 
-__all__ = ["JobLoop", "Unwind"]
+__all__ = ["JobLoop", "Unwind", "is_internal"]
 
 _LIBRARIES = (
     sysconfig.get_path("stdlib"),
@@ -51,31 +53,36 @@ class Unwind(BaseException):
     """Unwinds the code of a job that does not continue in this process."""
 
 
-class _Task(asyncio.Task[Any]):
-    """A task whose position in a set is the same in every replay."""
-
-    number = 0
-
-    def __hash__(self) -> int:
-        return self.number
-
-
 class _Watched(Coroutine[Any, Any, Any]):
     """The coroutine of a task, which may wait only for futures of the job's loop."""
 
-    __slots__ = ("_loop", "work")
+    __slots__ = ("_loop", "is_running", "work")
 
     def __init__(self, work: Coroutine[Any, Any, Any], loop: JobLoop) -> None:
         self.work = work
+        self.is_running = False
         self._loop = loop
 
     def send(self, value: Any) -> Any:
-        return self._resume(self.work.send, value)
+        return self._resume(None, self.work.send, value)
 
     def throw(self, *error: Any) -> Any:
-        return self._resume(self.work.throw, *error)
+        return self._resume(error[0], self.work.throw, *error)
 
-    def _resume(self, method: Callable[..., Any], *arguments: Any) -> Any:
+    def running_frames(self) -> list[FrameType]:
+        """Return the frames of the task, which is the caller, from the innermost."""
+        frames = []
+        frame = sys._getframe(1).f_back
+        while frame is not None and frame.f_code is not _RESUME:
+            frames.append(frame)
+            frame = frame.f_back
+        return frames
+
+    def _resume(self, thrown: Any, method: Callable[..., Any], *arguments: Any) -> Any:
+        task: Any = asyncio.current_task(self._loop)
+        if task.observer is not None:
+            task.observer.task_resumes(task, thrown)
+        self.is_running = True
         try:
             awaited = method(*arguments)
         except SystemExit as error:  # a task would pass it on to the loop
@@ -84,6 +91,9 @@ class _Watched(Coroutine[Any, Any, Any]):
             if "is bound to a different event loop" in str(error):
                 self._loop.reject("an asyncio object outside of the job", _raised_in(error))
             raise
+        finally:
+            self.is_running = False
+        task.awaited = awaited
         if loop_of(awaited) is not self._loop:
             what = "asyncio.sleep(0)" if awaited is None else "a future outside of the job"
             self._loop.reject(what, _waiting_in(self.work))
@@ -96,24 +106,34 @@ class _Watched(Coroutine[Any, Any, Any]):
         return self.work.__await__()
 
 
+_RESUME = _Watched._resume.__code__
+
+
 class JobLoop(asyncio.AbstractEventLoop):
     """Runs callbacks in order. `rejected` describes what the code has waited for that is no
     step.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, observer: TaskObserver) -> None:
         self.rejected: str | None = None
         self.is_closing = False
+        self.is_unwinding = False  # the job does not continue here, so cancellations mean nothing
+        self._observer: TaskObserver | None = observer
         self._ready: deque[asyncio.Handle] = deque()
-        self._tasks: dict[_Task, None] = {}
+        self._tasks: dict[JobTask, None] = {}
         self._task_count = 0
 
-    def run(self, max_callbacks: int | None = None) -> None:
-        """Run callbacks until all tasks wait."""
+    @property
+    def has_tasks(self) -> bool:
+        """True until all tasks have finished."""
+        return bool(self._tasks)
+
+    def run(self, max_callbacks: int | None = None) -> bool:
+        """Run callbacks until all tasks wait. Returns False if there were none."""
         ready = self._ready
-        outer = running_loop()
         if not ready:
-            return
+            return False
+        outer = running_loop()
         # From Python 3.14 on, a thread has one current task for all its loops.
         caller = None if outer is None else asyncio.current_task(outer)
         if outer is not None and caller is not None:
@@ -129,10 +149,14 @@ class JobLoop(asyncio.AbstractEventLoop):
             set_running_loop(outer)
             if outer is not None and caller is not None:
                 enter_task(outer, caller)
+        return True
 
     def cancel_all(self) -> None:
         """Cancel all tasks and let them unwind."""
-        self.is_closing = True
+        self.is_closing = self.is_unwinding = True
+        self._observer = None
+        for task in self._tasks:
+            task.observer = task.parent = task.call = task.awaited = None
         for _ in range(_CANCELS_MAX):
             for task in tuple(self._tasks):
                 task.cancel()
@@ -145,6 +169,7 @@ class JobLoop(asyncio.AbstractEventLoop):
     def reject(self, what: str, frames: Iterable[tuple[FrameType, int]]) -> NoReturn:
         """Note that the code waits for `what`, and unwind it. `frames` start at the outermost."""
         self.rejected = self.rejected or f"it waits for {what}{_line_of(frames)}"
+        self.is_unwinding = True
         raise Unwind
 
     def where_stuck(self) -> str:
@@ -162,16 +187,24 @@ class JobLoop(asyncio.AbstractEventLoop):
         return handle
 
     def create_future(self) -> asyncio.Future[Any]:
-        return asyncio.Future(loop=self)
+        future: asyncio.Future[Any] = asyncio.Future(loop=self)
+        inner = shielded_in(sys._getframe(1))
+        if inner is not None and self._observer is not None:
+            self._observer.shield_created(inner, future)
+        return future
 
     def create_task(
         self, coro: Any, *, name: str | None = None, context: Context | None = None, **_: Any
-    ) -> asyncio.Task[Any]:
+    ) -> JobTask:
         self._task_count += 1
-        task = _Task.__new__(_Task)
+        task = JobTask.__new__(JobTask)
         task.number = self._task_count  # asyncio hashes the task while it is initialized
         context = copy_context() if context is None else context
         task.__init__(_Watched(coro, self), loop=self, name=name, context=context)  # type: ignore[misc]
+        task.children = {}
+        task.observer = self._observer
+        if task.observer is not None:
+            task.observer.task_created(task, sys._getframe(1))
         self._tasks[task] = None
         task.add_done_callback(self._task_finished)
         place = context.get(current_place)
@@ -182,6 +215,8 @@ class JobLoop(asyncio.AbstractEventLoop):
 
     def _task_finished(self, task: Any) -> None:
         self._tasks.pop(task, None)
+        if task.observer is not None:
+            task.observer.task_finished(task)
         with suppress(RuntimeError):
             task.get_coro().close()  # one that was cancelled before it started
 
@@ -223,16 +258,14 @@ _reject_other_methods()
 
 def _running_in(frame: FrameType | None) -> list[tuple[FrameType, int]]:
     frames = []
-    while frame is not None and frame.f_code is not _Watched._resume.__code__:
+    while frame is not None and frame.f_code is not _RESUME:
         frames.append((frame, frame.f_lineno))
         frame = frame.f_back
     return frames[::-1]
 
 
 def _waiting_in(work: Any) -> Iterator[tuple[FrameType, int]]:
-    while (frame := getattr(work, "cr_frame", None)) is not None:
-        yield frame, frame.f_lineno
-        work = work.cr_await
+    return ((frame, frame.f_lineno) for frame in suspended_frames(work))
 
 
 def _raised_in(error: BaseException) -> Iterator[tuple[FrameType, int]]:
@@ -252,3 +285,8 @@ def _line_of(frames: Iterable[tuple[FrameType, int]]) -> str:
     if not texts:
         return ""
     return f" at {texts[-1]}" + (f", called from {texts[0]}" if len(texts) > 1 else "")
+
+
+def is_internal(frame: FrameType) -> bool:
+    """Return whether a frame runs code of asyncio or of Holon."""
+    return frame.f_code.co_filename.startswith(_INTERNALS)

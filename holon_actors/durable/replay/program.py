@@ -12,32 +12,39 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.codec import input_digest, load_error, values
 from holon_actors.durable.replay.calls import Call, Key, Permit, Place, current_place
 from holon_actors.durable.replay.compiling import compiled
-from holon_actors.durable.replay.job_loop import JobLoop, Unwind
+from holon_actors.durable.replay.failures import Causes, Failures
+from holon_actors.durable.replay.job_code import JobCode
+from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
+from holon_actors.durable.replay.tasks import current_job_task
 from holon_actors.durable.rows import Head, JobInput, Kind, Record
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
 from holon_actors.flows import Flow, active_probe
 from holon_actors.flows.context import context_variable
+from holon_actors.flows.errors import add_note
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import StepInfo, current_caller, current_step
 from holon_actors.flows.wiring import note_path
 from holon_actors.trace_context import TraceContext, current_trace
+from holon_actors.util.asyncio_private import running_loop
 
 __all__ = ["BUSY", "Finished", "Program", "pause_for"]
 
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
-_RECORD_KEY = "_holon_record"
+_NOTED_MAX = 5
 
 
 class Finished(NamedTuple):
-    """The function of a job has returned or raised."""
+    """The function of a job has returned or raised, and its tasks have finished."""
 
     result: Any
     error: BaseException | None
-    cause: Record | None = None  # the failure or the cancellation that led to `error`
+    causes: Causes = Causes([], [])  # of `error`
+    was_cancelled: bool = False  # the function has received the cancellation of the job
+    has_failed_cleanup: bool = False
 
 
 def pause_for(
@@ -68,10 +75,11 @@ class Program(Recorder):
         self.unused: list[Permit] = []  # of compositions that have finished
         self.stop_record: Record | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
-        self._loop = JobLoop()  # type: ignore[abstract]  # it rejects the other methods
         self._pause: Pause | None = None
         self.input: Any = ...  # once it has been read
-        self._main = self._loop.create_task(self._run(flow, head, given), context=context.copy())
+        self.failures = Failures(self.replay.records, head.nonce)
+        self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
+        self._loop = self.code.loop
 
     async def _run(self, flow: Flow[Any, Any], head: Head, given: JobInput) -> Any:
         try:
@@ -99,22 +107,24 @@ class Program(Recorder):
         `BUSY` after many results or once `must_yield` returns True.
         """
         for _ in range(_RESULTS_PER_TURN):
-            self._loop.run()
+            self.code.run_turn()
             if self._loop.rejected is not None:
                 return self._not_a_step(self._loop.rejected)
             if self._pause is not None:
                 return self._pause
-            if self._main.done():
+            if not self._loop.has_tasks:
                 return self.replay.decide_finish() or self._finished()
             decision = self.replay.decide()
             if isinstance(decision, Call):
                 self.deliver(decision)
             elif isinstance(decision, Record):
                 self.stop(decision)
-            elif decision is None and not self.replay.has_running_calls:
-                return self._not_a_step(self._loop.where_stuck())
-            else:
+            elif decision is not None or self.replay.has_running_calls:
                 return decision
+            elif self.code.has_returned:  # its other tasks ignore their cancellation
+                return self.replay.decide_finish() or self._finished()
+            else:
+                return self._not_a_step(self._loop.where_stuck())
             if must_yield():
                 break
         return BUSY
@@ -124,10 +134,11 @@ class Program(Recorder):
         record = call.record
         assert record is not None
         self.replay.forget(call)
+        self.code.cancellations.protects_cleanup = record.protects_cleanup
         data, record.data = record.data, b""
         try:
             if record.status == "failed":
-                call.future.set_exception(self.caused_by(record, _raisable(load_error(data))))
+                call.future.set_exception(self.failures.mark(record, _raisable(load_error(data))))
             elif call.kind == "event":
                 call.future.set_result(values.load_as(data, call.subject.type))
             else:
@@ -136,46 +147,40 @@ class Program(Recorder):
             unreadable = error if isinstance(error, CodecError) else CodecError(str(error))
             what = f"the result of step {call.name!r} cannot be read"
             self._pause = pause_for(unreadable, what, call.name)
+            self._loop.is_unwinding = True
 
     def stop(self, record: Record) -> None:
         """Cancel the function."""
         self.stop_record = record
-        self._main.cancel()
+        self.code.cancellations.protects_cleanup = record.protects_cleanup
+        self.code.stop()
 
     def close(self) -> None:
         """Unwind the code. Its `finally` blocks start no step."""
-        if self._loop.is_closing:
-            return
-        self._loop.cancel_all()
-        if self._main.done() and not self._main.cancelled():
-            self._main.exception()  # or asyncio would report it
-        del self._main  # its context refers to this object
+        if not self._loop.is_closing:
+            self.code.close()
 
     def _not_a_step(self, what: str) -> Pause:
         advice = "make it a step with @flow or flows.step, or use flows.sleep or flows.timeout"
         return Pause("not-a-step", None, f"{what}, which is not a step; {advice}")
 
     def _finished(self) -> Finished:
+        code = self.code
+        assert code.main is not None
+        result = error = None
         try:
-            return Finished(self._main.result(), None, self.stop_record)
-        except BaseException as error:  # noqa: BLE001  # of the job, not of this code
-            return Finished(None, error, self.stop_record or self._cause_of(error))
-
-    def _cause_of(self, error: BaseException) -> Record | None:
-        """Return the first failure of a step among an error and those that it came from."""
-        seen: dict[int, BaseException] = {}
-        pending: list[BaseException | None] = [error]
-        while pending:
-            each = pending.pop()
-            if each is None or id(each) in seen:
-                continue
-            seen[id(each)] = each
-            if (record := self.replay.records.get(vars(each).get(_RECORD_KEY, 0))) is not None:
-                return record
-            pending += [each.__context__, each.__cause__]
-            if isinstance(each, BaseExceptionGroup):
-                pending += each.exceptions[::-1]
-        return None
+            result = code.main.result()
+        except BaseException as raised:  # noqa: BLE001  # of the job, not of this code
+            error = raised
+        hidden = self.failures.still_hidden()
+        errors = [error, *hidden] if isinstance(error, Exception) else hidden
+        if not errors:
+            return Finished(result, error, was_cancelled=code.was_cancelled)
+        for other in errors[1 : 1 + _NOTED_MAX]:
+            add_note(errors[0], f"cleanup has failed too: {type(other).__name__}: {other}")
+        causes = self.failures.causes_of(errors)
+        is_cleanup = bool(hidden) or any(record.is_cleanup for record in causes.failed)
+        return Finished(None, errors[0], causes, code.was_cancelled, is_cleanup)
 
     # --- for the code of the job ---
 
@@ -224,7 +229,7 @@ class Program(Recorder):
         record: Record | None = None,
     ) -> Call:
         """Make a call. With `record`, its result will replace that of an earlier call."""
-        if self._loop.is_closing or self._loop.rejected or self._pause:
+        if self._loop.is_unwinding:
             raise Unwind
         place = current_place.get()
         future = self._loop.create_future()
@@ -238,6 +243,7 @@ class Program(Recorder):
             for watch in place.watches:
                 watch.calls[call] = None
         self.replay.request(call)
+        self.code.call_made(current_job_task(), call)
         return call
 
     async def result_of(self, call: Call) -> Any:
@@ -250,19 +256,19 @@ class Program(Recorder):
     def withdraw(self, call: Call) -> None:
         """Stop waiting for a call, unless it has its result."""
         call.future.cancel()
-        if call.future.cancelled() and not self._loop.is_closing:
+        if self._loop.is_unwinding or running_loop() is not self._loop:
+            return
+        if call.future.cancelled():
+            call.is_withdrawn = True
             self.replay.forget(call)
             self.withdrawn.append(call)
+        self.code.call_finished(current_job_task(), call)
 
     def abort(self, pause: Pause) -> NoReturn:
         """Pause the job, and unwind the calling task."""
         self._pause = self._pause or pause
+        self._loop.is_unwinding = True
         raise Unwind
-
-    def caused_by(self, record: Record, error: Exception) -> Exception:
-        """Return an error, marked as the failure of a record."""
-        vars(error)[_RECORD_KEY] = record.seq
-        return error
 
 
 def _key_of(call: Call) -> Key:

@@ -1,7 +1,6 @@
 """The rows of a store: their keys, their values, and how they change. No I/O."""
 
 from holon_actors.durable.rows import decisions, entity_layouts, keys
-from holon_actors.durable.rows.decisions import needs_force
 from holon_actors.durable.rows.entity_layouts import (
     DEAD_LETTERS,
     EMPTY_HEADS,
@@ -15,7 +14,15 @@ from holon_actors.durable.rows.entity_layouts import (
     UsedId,
     id_rows,
 )
-from holon_actors.durable.rows.job_rows import INBOX_MARKERS, JobRows, child_nonce, expiry_of
+from holon_actors.durable.rows.job_rows import (
+    CLOCKS_DIFFER_S,
+    INBOX_MARKERS,
+    JobRows,
+    child_nonce,
+    expiry_of,
+    marker_for,
+    request_to,
+)
 from holon_actors.durable.rows.layouts import (
     HOLON_VERSION,
     Event,
@@ -29,6 +36,7 @@ from holon_actors.durable.rows.layouts import (
     unpack,
 )
 from holon_actors.durable.rows.peers import Peers
+from holon_actors.durable.rows.resuming import Resumption, needs_force
 from holon_actors.durable.rows.schedule_layouts import (
     SCHEDULING,
     ScheduleRow,
@@ -45,6 +53,7 @@ from holon_actors.durable.rows.schedule_times import (
 )
 
 __all__ = [
+    "CLOCKS_DIFFER_S",
     "DEAD_LETTERS",
     "EMPTY_HEADS",
     "HEADS",
@@ -65,6 +74,7 @@ __all__ = [
     "Peers",
     "Record",
     "Reminder",
+    "Resumption",
     "ScheduleRow",
     "Stored",
     "Submitted",
@@ -78,9 +88,11 @@ __all__ = [
     "id_rows",
     "job_id_of",
     "keys",
+    "marker_for",
     "moment_of",
     "needs_force",
     "pack",
+    "request_to",
     "schedule_key",
     "schedule_of",
     "time_of",

@@ -6,7 +6,7 @@ changes that, and `JobRows.write` adds the puts and deletes that keep those rows
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 
 from holon_actors.durable.codec import dump_error, error_text
@@ -16,11 +16,22 @@ from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 
-__all__ = ["INBOX_MARKERS", "JobRows", "child_nonce", "expiry_of"]
+__all__ = [
+    "CLOCKS_DIFFER_S",
+    "INBOX_MARKERS",
+    "JobRows",
+    "child_nonce",
+    "expiry_of",
+    "marker_for",
+    "request_to",
+]
 
+CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
 INBOX_MARKERS = keys.TIMERS + keys.time(0)
 _INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
 _PRIORITY_ZERO = 2**62
+# The value of a request. An engine of 0.2.0 reads all messages but the cancellation as outcomes.
+_REQUEST = Outcome(is_error=False, data=b"", at=0.0).packed()
 
 
 def child_nonce(parent: Head, child_id: str) -> bytes:
@@ -40,11 +51,15 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
     elif head.status == "paused":
         if head.pause_reason == "flow-changed":
             rows[keys.changed(head.flow) + keys.time(head.stopped_at or 0) + name] = reference
+        if head.parent is not None:
+            rows[keys.paused_in(head.tree) + head.nonce] = reference
     else:
         if head.ready_at is not None:
-            lane = keys.queue(head.flow) + keys.version(head.version, is_any=head.any_version)
-            key = lane + keys.number(_PRIORITY_ZERO - head.priority) + created
-            rows[key] = pack(head.id, head.nonce, head.ready_at)
+            version = keys.version(head.version, is_any=head.any_version)
+            rank = keys.number(_PRIORITY_ZERO - head.priority) + created
+            rows[keys.queue(head.flow) + version + rank] = pack(head.id, head.nonce, head.ready_at)
+            if head.stopping:
+                rows[keys.STOPPING + name] = pack(head.id, head.flow, version)
         times = (head.wake_at, None if head.stopping else head.deadline)
         if (due := min((at for at in times if at is not None), default=None)) is not None:
             # A little later, so that the rounding of the key cannot make it early.
@@ -108,7 +123,7 @@ class JobRows:
     def cancel_child(self, record: Record) -> None:
         """Ask the child job of a record to stop."""
         assert record.child is not None
-        self.send(record.child, child_nonce(self.head, record.child), b"", pack())
+        self.send(record.child, child_nonce(self.head, record.child), b"", _REQUEST)
 
     @property
     def needs_write(self) -> bool:
@@ -183,11 +198,19 @@ class JobRows:
         self.head.pause_reason = reason
         self._notify(b"", f"{reason}: {detail}", now)
 
-    def finish(self, status: JobStatus, data: bytes, now: float, retention_s: float) -> Outcome:
+    def finish(
+        self,
+        status: JobStatus,
+        data: bytes,
+        now: float,
+        retention_s: float,
+        *,
+        in_cleanup: bool = False,
+    ) -> Outcome:
         """Finish the job with a result or, unless it is "done", with an error."""
         assert status in FINISHED
         head = self.head
-        outcome = Outcome(status != "done", data, now)
+        outcome = Outcome(status != "done", data, now, in_cleanup)
         self._stop(status, error_text(data) if outcome.is_error else "", now)
         head.expires_at = now + retention_s
         self.put(self._prefix + b"o", outcome.packed())
@@ -201,13 +224,33 @@ class JobRows:
         head = self.head
         self.cancel_unfinished(records, now)
         if head.stopping == "cancelled":
-            cancelled = JobCancelled(f"job {head.id!r} was cancelled")
+            how = " without its cleanup, as it was paused" if head.may_skip_cleanup else ""
+            cancelled = JobCancelled(f"job {head.id!r} was cancelled{how}")
             return self.finish("cancelled", dump_error(cancelled), now, retention_s)
         late = JobTimeout(f"job {head.id!r} did not finish within {head.timeout_s:g} s")
         return self.finish("failed", dump_error(late), now, retention_s)
 
+    def terminate(self, records: Sequence[Record], now: float, retention_s: float) -> Outcome:
+        """Finish a job as cancelled, whoever owns it, and ask its children to terminate too."""
+        head = self.head
+        for record in records:
+            record.is_stopping = record.has_open_child
+            if record.child is not None and record.is_stopping:
+                self._send_termination(record.child, child_nonce(head, record.child))
+        self.cancel_unfinished(records, now)
+        head.stopping = "cancelled"
+        head.last_owner = head.owner
+        if head.owner is not None:
+            self._send_termination(head.id, head.nonce)
+        error = dump_error(JobCancelled(f"job {head.id!r} was terminated"))
+        return self.finish("cancelled", error, now, retention_s)
+
+    def _send_termination(self, job_id: str, nonce: bytes) -> None:
+        self.put(keys.termination(job_id, nonce), _REQUEST)
+        self._recipients[pack(job_id, nonce)] = None
+
     def cancel_unfinished(self, records: Iterable[Record], now: float) -> None:
-        """Cancel those of these steps, waits and children that have not finished."""
+        """Mark those of these records as cancelled that have no result."""
         for record in records:
             if record.has_result or record.status == "cancelled":
                 continue
@@ -215,8 +258,6 @@ class JobRows:
             record.finished_at = now
             record.is_exempt = True
             self.save(record)
-            if record.child is not None:
-                self.cancel_child(record)
 
     def _notify(self, result: bytes, error: str | None, now: float) -> None:
         """Notify the subscribed entity, if any, of the job's new status."""
@@ -238,8 +279,19 @@ class JobRows:
         head = self.head
         head.error = ""
         head.stopped_at = head.expires_at = head.pause_reason = head.step = head.step_seq = None
+        head.failed_seqs = head.replaced_seqs = None
 
 
 def expiry_of(key: bytes, at: float) -> tuple[bytes, bytes]:
     """Return the row that has the row `key` deleted at a time."""
     return keys.EXPIRIES + keys.time(at) + b"r" + key, pack()
+
+
+def marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:
+    """Return the row which announces that a write has put another one into a job's inbox."""
+    return INBOX_MARKERS + keys.number(row_version), pack(head.id, head.nonce)
+
+
+def request_to(head: Head, key: bytes, row_version: int) -> Write:
+    """Return the write of a request to the owner of a job. A second one is not applied."""
+    return Write(key, ABSENT, row_version, _REQUEST, [marker_for(head, row_version)])

@@ -3,10 +3,12 @@
     j ID h | i | o | r SEQ | v SEQ    a job: its row, input, outcome, records, large results
     m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
+    t ID                              those of them that are being stopped
     s TIME ...                        timer rows, and (at time 0) markers of new rows in an inbox
     o ENGINE ID                       the jobs that an engine owns
     l STATUS FLOW TIME ID             all jobs, for lists
     p FLOW TIME ID                    the jobs that are paused because their flow has changed
+    u NONCE NONCE                     the paused child jobs, by their topmost ancestor
     x TIME ...                        what expires
     e ENGINE                          leases
     g STEP NUMBER                     the slots of `global_concurrency`
@@ -28,6 +30,7 @@ LISTS = b"l"
 OWNED = b"o"
 QUEUE = b"q"
 SCHEDULES = b"c"
+STOPPING = b"t"
 TIMERS = b"s"
 
 _TEXT_MAX = 96  # bytes; PostgreSQL limits the size of an index entry
@@ -133,6 +136,16 @@ def messages(job_id: str, nonce: bytes) -> bytes:
     The outcome of a child job has the child's nonce behind it.
     """
     return inbox(job_id, nonce) + b"c"
+
+
+def termination(job_id: str, nonce: bytes) -> bytes:
+    """Return the key of the request to terminate a job. It comes before all outcomes."""
+    return messages(job_id, nonce) + b"\x00"
+
+
+def paused_in(tree: bytes) -> bytes:
+    """Return the prefix of the paused child jobs with this `Head.tree`."""
+    return b"u" + tree
 
 
 def queue(flow: str) -> bytes:

@@ -106,6 +106,20 @@ class Head(Layout):
     caller: str | None = None
     # A job that an entity has started: where its updates go.
     subscriber: list[Any] | None = None
+    root: bytes | None = None  # the nonce of its topmost ancestor
+    has_children: bool = False
+    may_skip_cleanup: bool = False  # it was cancelled while it was paused
+    # The records from whose failures it has not recovered, if there are more than `step_seq`, and
+    # those whose errors it was handling when its cleanup failed.
+    failed_seqs: list[int] | None = None
+    replaced_seqs: list[int] | None = None
+    last_owner: str | None = None  # of a terminated job; it may still have the job in memory
+    paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
+
+    @property
+    def tree(self) -> bytes:
+        """What the job has in common with its ancestors and descendants."""
+        return self.root or (self.parent[1] if self.parent else self.nonce)
 
 
 @dataclass(slots=True)
@@ -147,6 +161,11 @@ class Record(Layout):
     error: str = ""
     is_large: bool = False  # `inline` is empty, and the result has a row of its own
     inline: bytes = b""  # the result, or the error; for a sleep its length, from its start on
+    is_cleanup: bool = False  # it was called in a handler or under `flows.shield`
+    is_stopping: bool = False  # it is cancelled, and what follows has to wait for its outcome
+    failed_in_cleanup: bool = False  # a child job, see `Outcome`
+    # The engine that gave the code this result deferred cancellations, which 0.2.0 does not.
+    protects_cleanup: bool = False
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod
@@ -172,6 +191,12 @@ class Record(Layout):
         """True if the step has returned or raised."""
         return self.status in ("done", "failed")
 
+    @property
+    def has_open_child(self) -> bool:
+        """True if it has a child job whose outcome is still expected."""
+        is_open = self.is_stopping if self.status == "cancelled" else not self.has_result
+        return self.child is not None and is_open
+
 
 @dataclass(slots=True)
 class Event(Layout):
@@ -190,6 +215,7 @@ class Outcome(Layout):
     is_error: bool
     data: bytes
     at: float
+    in_cleanup: bool = False  # the error is that of its cleanup
 
 
 @dataclass(slots=True)

@@ -9,6 +9,7 @@ from holon_actors.flows.combinators.items import filter, map, reduce
 from holon_actors.flows.combinators.pacing import batch, debounce, throttle
 from holon_actors.flows.combinators.piping import compose, pipe
 from holon_actors.flows.combinators.sharing import rate_limit
+from holon_actors.flows.combinators.shielding import shield
 from holon_actors.flows.combinators.timing import timeout
 from holon_actors.flows.combinators.waiting import child, sleep, wait_for_event
 
@@ -34,6 +35,7 @@ __all__ = [
     "repeat",
     "result",
     "retry",
+    "shield",
     "sleep",
     "split",
     "tap",

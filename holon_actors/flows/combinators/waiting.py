@@ -262,11 +262,18 @@ class ChildBody(Body):
         return wiring.calls[0]
 
 
-class _ChildOfFunction(AsyncFlow[Any, Any]):
+class _AroundFunction(AsyncFlow[Any, Any]):
     """Is called as its function is: a single list or dict is not unpacked into the parameters."""
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         return self.apply(CallArguments(args, kwargs))
+
+
+def called_as_its_part(body: Body) -> Any:
+    """Return the async flow of a body that has one part, and passes its input to that."""
+    return (
+        _AroundFunction(body) if isinstance(body.parts[0].flow.body, FunctionBody) else build(body)
+    )
 
 
 @overload
@@ -287,5 +294,4 @@ def child(f: Callable[..., Any]) -> Any:
     Raises:
         NotAFlow: `f` is not callable.
     """
-    body = ChildBody(to_flow(f))
-    return _ChildOfFunction(body) if isinstance(body.flow.body, FunctionBody) else build(body)
+    return called_as_its_part(ChildBody(to_flow(f)))

@@ -39,6 +39,7 @@ from holon_actors.integrations.http.messages import (
 )
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.integrations.http.routes import Endpoint, RouteTable
+from holon_actors.jobs import FINISHED
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
 from holon_actors.serving.jobs import JobState
 from holon_actors.serving.large_results import is_large
@@ -178,7 +179,7 @@ class FlowApp:
         if answer.code is not Code.OK:
             return _problem(endpoint, request, call, answer)
         state: JobState = answer.value
-        if not call.job_wait or state.answer is None or state.status == "paused":
+        if not call.job_wait or state.answer is None or state.status not in FINISHED:
             return await accepted(state, request, writing)
         if state.answer.code is Code.OK:
             value = state.answer.value

@@ -38,7 +38,7 @@ _NONE = Parameters((), frozenset())
 # They hand keyword arguments to their first part, and to no other function.
 _PASS_SETTINGS = frozenset(
     {"function", "pipe", "retry", "timeout", "on_error", "result", "maybe", "memoize"}
-    | {"debounce", "throttle", "rate_limit", "child"}
+    | {"debounce", "throttle", "rate_limit", "child", "shield"}
 )
 
 _log = logging.getLogger("holon_actors")

@@ -17,6 +17,7 @@ from holon_actors.integrations.http.content import JSON, Format, wanted_format
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.integrations.http.routes import RouteTable
+from holon_actors.jobs import FINISHED
 from holon_actors.serving import Code
 from holon_actors.serving.jobs import Jobs, JobState
 from holon_actors.serving.large_results import is_large
@@ -76,7 +77,7 @@ def job_problem(state: JobState) -> Response:
     """Return why a job has no result. The text of a flow's own exception stays inside."""
     assert state.answer is not None
     error, instance = state.answer.error, new_instance(state.id)
-    if state.status == "paused":
+    if state.status not in FINISHED:  # it is paused, or a descendant is
         reason = getattr(error, "reason", "")
         text = f"the job is paused ({reason}), and continues when it is resumed"
         return problem(409, text, kind="paused", instance=instance, reason=reason)

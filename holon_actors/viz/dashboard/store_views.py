@@ -186,8 +186,8 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
 
 async def _carry_out(jobs: JobStore, command: Any) -> Data:
     match command:
-        case {"do": "cancel", "id": str(job_id)}:
-            status = (await jobs.cancel(job_id)).status
+        case {"do": "cancel" | "terminate" as verb, "id": str(job_id)}:
+            status = (await (jobs.cancel if verb == "cancel" else jobs.terminate)(job_id)).status
             if status in FINISHED and status != "cancelled":
                 raise ValueError(f"job {job_id!r} has already finished: it is {status}")
             return {"message": "The job is cancelled." if status in FINISHED else "Cancelling."}

@@ -134,7 +134,11 @@ class Referee:
         records = [Record.of(value) for key, value in write.puts if key.startswith(prefix)]
         if before is not None and before.owner not in (None, writer):
             is_takeover = head.owner is None and head.has_crashed and not records
-            self.require(is_takeover, f"an engine that does not own {head.id} has written it")
+            is_terminated = head.last_owner == before.owner and head.status == "cancelled"
+            self.require(
+                is_takeover or is_terminated,
+                f"an engine that does not own {head.id} has written it",
+            )
         # The last owner may still add a result, as long as nobody else has written the job.
         last, self._last_writers[head.id] = self._last_writers.get(head.id), writer
         if before is not None and before.owner is None and writer not in (None, last):

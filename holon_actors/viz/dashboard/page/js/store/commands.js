@@ -4,9 +4,10 @@ import { post } from "../api.js";
 import { control } from "../control.js";
 import { h } from "../dom.js";
 
-const RESUME = "The step that stopped it runs again, and the others keep their results.";
+const RESUME = "The steps that stopped it run again, and the others keep their results.";
 const FORCE = "It accepts the changed code, and runs the steps that have no record.";
-const CANCEL = "Its steps in flight and its child jobs are cancelled. It cannot be resumed.";
+const CANCEL = "Its steps in flight and its child jobs are cancelled, and its cleanup runs.";
+const TERMINATE = "It ends at once, with its child jobs. No cleanup runs, so nothing is undone.";
 const REPLAY = "It is delivered again. If it fails again, it becomes a new dead letter.";
 
 export class Commands {
@@ -20,14 +21,17 @@ export class Commands {
   forJob({ id, status, stopping, reason }, awaited) {
     if (!control.allowed) return [];
     this.awaited = awaited;
-    const isOpen = !["done", "failed", "cancelled"].includes(status) && !stopping;
-    const canResume = status === "paused" || status === "failed";
+    const isUnfinished = !["done", "failed", "cancelled"].includes(status);
+    const isOpen = isUnfinished && !stopping;
+    const canResume = status === "paused" || status === "failed" || reason === "child-paused";
+    const terminate = () => this.confirmed("Terminate job", id, TERMINATE, { do: "terminate", id });
     const cancel = () => this.confirmed("Cancel job", id, CANCEL, { do: "cancel", id });
     return [
       canResume && button("Resume", id, () => this.resume(id), "main"),
       reason === "flow-changed" && button("Force resume", id, () => this.force(id, FORCE)),
-      isOpen && button("Send event", id, () => this.askForEvent(id)),
+      isUnfinished && button("Send event", id, () => this.askForEvent(id)),
       isOpen && button("Cancel job", id, cancel, "danger"),
+      isUnfinished && button("Terminate job", id, terminate, "danger"),
     ];
   }
 

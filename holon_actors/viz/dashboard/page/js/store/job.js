@@ -93,6 +93,10 @@ function problemOf(job) {
     const title = h("p", {}, h("b", {}, `Paused (${job.reason})`, step));
     return [note("is-warn", title, h("p", {}, job.error), advice)];
   }
+  if (job.paused_child) {
+    const title = h("p", {}, h("b", {}, "Waiting for a paused job: "), jobLink(job.paused_child));
+    return [note("is-warn", title, h("p", {}, job.error))];
+  }
   if (job.status === "failed") {
     const title = h("p", {}, h("b", {}, "Failed", step));
     const traceback = job.traceback ? block("Traceback of the job", job.traceback) : null;

@@ -1,0 +1,144 @@
+"""Resumes or terminates a job together with its descendants."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Sequence
+
+from holon_actors.durable.client.new_jobs import cancelled_child
+from holon_actors.durable.client.outcomes import not_found
+from holon_actors.durable.client.records import read_records
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Head, JobRows, Record, Resumption, keys, request_to
+from holon_actors.jobs import FINISHED
+
+__all__ = ["find_job", "resume_tree", "terminate_tree"]
+
+_AT_ONCE = 256  # descendants that are terminated
+
+
+async def find_job(connection: StoreConnection, job_id: str) -> JobRows:
+    """Return a job. Raises `JobNotFound`."""
+    (row,) = await connection.get([keys.head(job_id)])
+    if row is None:
+        raise not_found(job_id)
+    return JobRows.of(row)
+
+
+async def _children_of(
+    connection: StoreConnection, records: Sequence[Record]
+) -> dict[Record, JobRows | None]:
+    rows = await connection.get([keys.head(record.child or "") for record in records])
+    return {record: row and JobRows.of(row) for record, row in zip(records, rows, strict=True)}
+
+
+# --- resuming ---
+
+
+async def resume_tree(connection: StoreConnection, job_id: str, *, force: bool) -> Head:
+    """Queue a failed or paused job again, and the descendants that it depends on. Of any other
+    unfinished job, it resumes the paused descendants. Raises `ConfigError` and `JobNotFound`.
+    """
+    while True:
+        job = await find_job(connection, job_id)
+        # Children first, so that a parent never finds the old outcome of one.
+        for generation in reversed(await _plan_resume(connection, job, force=force)):
+            writes = [each.write(connection.new_row_version()) for each in generation]
+            if not all(await asyncio.gather(*map(connection.write, writes))):
+                break
+        else:
+            return job.head
+
+
+async def _plan_resume(
+    connection: StoreConnection, job: JobRows, *, force: bool
+) -> list[list[JobRows]]:
+    """Return the changed jobs by their depth, without writing anything."""
+    changed = []
+    generation = [job]
+    while generation:
+        following = []
+        changed.append([each for each in generation if _has_stopped(each.head)])
+        for each in generation:
+            following += await _prepare_resume(connection, each, force=force)
+        generation = following
+    return changed
+
+
+async def _prepare_resume(
+    connection: StoreConnection, job: JobRows, *, force: bool
+) -> list[JobRows]:
+    """Change a job if it has stopped. Returns the children that may have to change too."""
+    records = await read_records(connection, job.head.id, results=False)
+    running = await _children_of(connection, [each for each in records if each.has_open_child])
+    following = [
+        child
+        for child in running.values()
+        if child is not None and child.head.status not in FINISHED
+        if child.head.status == "paused" or child.head.has_children
+    ]
+    if _has_stopped(job.head):
+        resumption = Resumption(job, records, force=force)
+        failed = await _children_of(connection, resumption.failed_children)
+        following += [
+            child
+            for record, child in failed.items()
+            if child is not None and resumption.resumes_child(record, child.head)
+        ]
+        heads = {record: child.head if child else None for record, child in failed.items()}
+        resumption.apply(heads, connection.now())
+    return following
+
+
+def _has_stopped(head: Head) -> bool:
+    return head.status in FINISHED or head.status == "paused"
+
+
+# --- terminating ---
+
+
+async def terminate_tree(connection: StoreConnection, job_id: str, retention_s: float) -> Head:
+    """Finish a job and its descendants as cancelled. Raises `JobNotFound`.
+
+    Parents go first, or they would handle the cancellation of their children. Each write also asks
+    the children to terminate, so engines complete the work if this call is interrupted.
+    """
+    head, records = await _terminate(connection, await find_job(connection, job_id), retention_s)
+    pending = deque((head, record) for record in records)
+    while pending:
+        batch = [pending.popleft() for _ in range(min(len(pending), _AT_ONCE))]
+        work = [_terminate_child(connection, *each, retention_s) for each in batch]
+        for child, records in await asyncio.gather(*work):
+            pending += ((child, record) for record in records)
+    return head
+
+
+async def _terminate(
+    connection: StoreConnection, job: JobRows, retention_s: float
+) -> tuple[Head, list[Record]]:
+    """Finish a job, unless it has finished. Returns it with the records of its open children."""
+    while True:
+        head = job.head
+        records = await read_records(connection, head.id, results=False)
+        if head.status not in FINISHED:
+            job.terminate(records, connection.now(), retention_s)
+            if not await connection.write(job.write(connection.new_row_version())):
+                # Its owner may always be quicker, and then terminates the job itself.
+                key = keys.termination(head.id, head.nonce)
+                await connection.write(request_to(head, key, connection.new_row_version()))
+                job = await find_job(connection, head.id)
+                continue
+        return head, [record for record in records if record.has_open_child]
+
+
+async def _terminate_child(
+    connection: StoreConnection, parent: Head, record: Record, retention_s: float
+) -> tuple[Head, list[Record]]:
+    while True:
+        child = (await _children_of(connection, [record]))[record]
+        if child is not None:
+            return await _terminate(connection, child, retention_s)
+        child = cancelled_child(parent, record, connection.now(), retention_s)
+        if await connection.write(child.write(connection.new_row_version())):
+            return child.head, []

@@ -1,0 +1,220 @@
+"""Starts the child jobs of one job, and waits for those that it has cancelled."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from hashlib import blake2b
+from typing import Any
+
+from holon_transports.errors import CodecError
+
+from holon_actors.durable.client import ID_MAX, NewJob, cancelled_child, child_job
+from holon_actors.durable.codec import load_error
+from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.host.step_run import RunningJob
+from holon_actors.durable.host.waits import Waits
+from holon_actors.durable.replay import Call, pause_for
+from holon_actors.durable.rows import Head, Outcome, Record, child_nonce, keys
+from holon_actors.flows import Flow
+from holon_actors.flows.requirements import stages_of
+from holon_actors.jobs import JobCancelled
+from holon_actors.storage.store import Row
+
+__all__ = ["Children"]
+
+
+class Children:
+    """The child jobs of a job. `create` stores one.
+
+    A record is written before its child job, so one that is not "waiting" may have none. If such a
+    child is cancelled, it is stored as cancelled. Then it cannot be created any more, and its
+    parent gets an outcome like any other.
+    """
+
+    def __init__(
+        self,
+        run: RunningJob,
+        services: JobServices,
+        waits: Waits,
+        create: Callable[..., Awaitable[bool]],
+    ) -> None:
+        self._run = run
+        self._journal = run.journal
+        self._services = services
+        self._waits = waits
+        self._create_job = create
+        self._creating: dict[Record, None] = {}
+        self._unchecked: dict[Record, None] = {}  # their jobs may be missing, or have finished
+        self._is_checking = False
+        self._withdrawn: dict[Record, Call] = {}  # whose jobs have not finished
+
+    @property
+    def is_busy(self) -> bool:
+        """True while a child job is being stored or read."""
+        return bool(self._creating) or self._is_checking
+
+    def close(self) -> None:
+        """Forget the job, which starts nothing more."""
+        del self._run
+
+    def _nonce_of(self, record: Record) -> bytes:
+        assert record.child is not None
+        return child_nonce(self._journal.head, record.child)
+
+    # --- starting ---
+
+    def load(self, records: Iterable[Record]) -> None:
+        """Continue to wait for the children that an earlier owner has cancelled."""
+        for record in (each for each in records if each.child is not None):
+            self._journal.head.has_children = True
+            if record.is_stopping:
+                self._waits.stopping[self._nonce_of(record)] = record
+                self._check_soon(self._run, record)
+
+    def attach(self, call: Call) -> bool:
+        """Let a call wait for the child in its record. Returns False if it has to be launched."""
+        record = call.record
+        self._services.registry.add_fallback(call.subject)
+        if record is None or record.child is None or record.status == "cancelled":
+            return False
+        self._waits.add(call, self._nonce_of(record))
+        return record.status == "waiting"
+
+    def launch(self, call: Call) -> None:
+        """Store the child job of a call, unless it exists."""
+        run = self._run
+        is_new = call not in self._waits.calls
+        job_id = self._new_id(call) if is_new or call.record is None else call.record.child
+        assert job_id is not None
+        assert call.context is not None
+        now = self._services.connection.now()
+        try:
+            job = call.context.copy().run(
+                child_job, run.head, job_id, call.subject, call.value, now
+            )
+        except CodecError as error:
+            run.pause(pause_for(error, f"the input of child {call.name!r}", call.name))
+            return
+        at_most_once = _may_not_repeat(call.subject)
+        record = self._journal.start_attempt(call, "running", at_most_once=at_most_once)
+        record.child = job_id
+        run.head.has_children = True
+        if is_new:
+            self._waits.add(call, job.head.nonce)
+        self._creating[record] = None
+        self._services.tasks.spawn(self._create(run, record, job))
+
+    def _new_id(self, call: Call) -> str:
+        """Return an id that no earlier attempt has had, whether of a retry or of a `resume`."""
+        record = call.record
+        if record is None:
+            unique = f"{call.key.text} {self._journal.replay.next_number()}"
+        else:
+            unique = f"{call.key.text} {record.seq} {record.attempts}"
+        suffix = f"/{call.name[:64]}/{blake2b(unique.encode(), digest_size=6).hexdigest()}"
+        return self._journal.head.id[: ID_MAX - len(suffix)] + suffix
+
+    async def _create(self, run: RunningJob, record: Record, job: NewJob) -> None:
+        try:
+            if not await self._journal.durable():
+                return
+            is_wanted = not record.is_stopping
+            is_created = is_wanted and await self._create_job(job, retry_config_errors=True)
+            if record.status == "running":
+                record.status = "waiting"
+                self._journal.save(record)
+            if record.is_stopping or not is_created:
+                self._check_soon(run, record)
+        finally:
+            del self._creating[record]
+            run.wake()
+
+    # --- stopping ---
+
+    def withdraw(self, call: Call) -> bool:
+        """Cancel the child of a call. Returns True while that has not finished."""
+        record = call.record
+        if record is None or record.order is not None:
+            return False
+        self.cancel(record)
+        if record.is_stopping:
+            self._services.registry.add_fallback(call.subject)
+            self._withdrawn[record] = call
+        return record.is_stopping
+
+    def cancel(self, record: Record) -> None:
+        """Cancel the child of a record, unless it has finished or is cancelled."""
+        if record.has_open_child and not record.is_stopping:
+            record.is_stopping = True
+            self._waits.stopping[self._nonce_of(record)] = record
+            if record.status == "waiting":
+                self._journal.rows.cancel_child(record)
+            elif record not in self._creating:
+                self._check_soon(self._run, record)
+        self._journal.cancel(record)
+
+    def note_stopped(self, nonce: bytes, outcome: Outcome) -> None:
+        """Take the outcome of a cancelled child. `JobCancelled` is not recorded as a result, so
+        that another child replaces it after a `resume`.
+        """
+        record = self._waits.stopping.pop(nonce)
+        record.is_stopping = False
+        if outcome.is_error and isinstance(load_error(outcome.data), JobCancelled):
+            self._journal.save(record)
+        else:
+            self._journal.take_outcome(record, outcome)
+        if (call := self._withdrawn.pop(record, None)) is not None:
+            call.leave_barriers()
+
+    # --- children whose state is not known ---
+
+    def _check_soon(self, run: RunningJob, record: Record) -> None:
+        self._unchecked[record] = None
+        if not self._is_checking:
+            self._is_checking = True
+            self._services.tasks.spawn(self._check_all(run))
+
+    async def _check_all(self, run: RunningJob) -> None:
+        connection = self._services.connection
+        try:
+            while self._unchecked:
+                is_durable = self._journal.durable()
+                run.wake()
+                if not await is_durable:
+                    return
+                records, self._unchecked = list(self._unchecked), {}
+                ids = [record.child or "" for record in records]
+                wanted = [key(job_id) for job_id in ids for key in (keys.head, keys.outcome)]
+                rows = await connection.get(wanted, retry_config_errors=True)
+                for record, head, outcome in zip(records, rows[::2], rows[1::2], strict=True):
+                    await self._check(record, head, outcome)
+        finally:
+            self._is_checking = False
+            run.wake()
+
+    async def _check(self, record: Record, head: Row | None, outcome: Row | None) -> None:
+        """Make sure that an outcome of a child arrives."""
+        connection = self._services.connection
+        journal = self._journal
+        nonce = self._nonce_of(record)
+        if not self._waits.has_child(nonce):
+            return
+        if outcome is not None:  # the job may have taken the first copy before a `resume`
+            journal.rows.send(journal.head.id, journal.head.nonce, nonce, outcome.value)
+        elif head is None and record.is_stopping:
+            job = cancelled_child(
+                journal.head, record, connection.now(), self._services.retention_s
+            )
+            write = job.write(connection.new_row_version())
+            if not await connection.write(write, retry_config_errors=True):
+                self._unchecked[record] = None
+        elif head is not None and record.is_stopping and not Head.of(head.value).stopping:
+            journal.rows.cancel_child(record)
+
+
+def _may_not_repeat(flow: Flow[Any, Any]) -> bool:
+    """Return whether a flow has a step with `idempotent=False`, or a function that may call one."""
+    return any(
+        stage.meta.at_most_once or (stage.meta.durable and not stage.body.parts)
+        for stage in stages_of(flow)
+    )

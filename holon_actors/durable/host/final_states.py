@@ -1,0 +1,88 @@
+"""Writes the state in which a job's code has left it: finished, cancelled or paused."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+from holon_transports.errors import CodecError
+
+from holon_actors.durable.codec import dump_error, load_error, values
+from holon_actors.durable.host.job_calls import count_job
+from holon_actors.durable.host.journal import Journal
+from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.replay import Finished, Pause, pause_for
+from holon_actors.durable.rows import CLOCKS_DIFFER_S, Head, Outcome, Record
+from holon_actors.runtime.errors import ExecutionCancelled
+
+__all__ = ["finish_job", "pause_job"]
+
+
+def finish_job(
+    journal: Journal, services: JobServices, finished: Finished, job_input: Any
+) -> Outcome | None:
+    """Finish a job whose steps and children have finished. It pauses instead, and has no outcome,
+    if its result cannot be stored.
+    """
+    rows = journal.rows
+    head = rows.head
+    now = services.connection.now()
+    records = list(journal.replay.records.values())
+    error = finished.error
+    causes = finished.causes.failed
+    if finished.was_cancelled:
+        stops = [record for record in records if record.kind == "stop"]
+        head.stopping = head.stopping or stops[0].name
+        children = [each for stop in stops for each in _failed_children(records, stop)]
+        causes = causes + children
+        if error is None or isinstance(error, asyncio.CancelledError):
+            if not children:
+                outcome = rows.finish_stopped(records, now, services.retention_s)
+                _name_causes(head, stops)
+                return outcome
+            error = load_error(children[0].data)
+    if isinstance(error, asyncio.CancelledError):
+        error = ExecutionCancelled(head.flow)
+    try:
+        data = values.dump(finished.result) if error is None else dump_error(error)
+    except CodecError as unstorable:
+        pause_job(journal, pause_for(unstorable, "its result", None), now)
+        return None
+    outcome = rows.finish(
+        "done" if error is None else "failed",
+        data,
+        now,
+        services.retention_s,
+        in_cleanup=finished.has_failed_cleanup or finished.was_cancelled,
+    )
+    _name_causes(head, causes)
+    head.replaced_seqs = [record.seq for record in finished.causes.replaced] or None
+    count_job(services.steps.engine, head, records, error, now, job_input)
+    return outcome
+
+
+def pause_job(journal: Journal, pause: Pause, now: float) -> None:
+    """Pause a job whose steps have finished."""
+    journal.note_interruptions(list(journal.replay.records.values()))
+    journal.rows.pause(pause.reason, pause.detail, now)
+    _name_causes(journal.head, [] if pause.record is None else [pause.record])
+    journal.head.step = pause.step
+
+
+def _failed_children(records: Sequence[Record], stop: Record) -> list[Record]:
+    """Return the children whose cleanup has failed since the job was cancelled."""
+    return [
+        each
+        for each in records
+        if each.failed_in_cleanup and each.order is None
+        if (each.finished_at or 0.0) >= stop.started_at - CLOCKS_DIFFER_S
+    ]
+
+
+def _name_causes(head: Head, causes: Sequence[Record]) -> None:
+    if causes:
+        first = causes[0]
+        head.step_seq = first.seq
+        head.step = None if first.kind == "stop" else first.name
+        head.failed_seqs = [record.seq for record in causes] if len(causes) > 1 else None

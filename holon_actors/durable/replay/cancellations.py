@@ -1,0 +1,269 @@
+"""Defers the cancellation of a task while its cleanup is outstanding.
+
+A cancellation has the level of the code that it comes from (see `JobTask`), and so is from outside
+of all handlers above that level. If the task is in one of those, the cancellation waits until all
+tasks of the job do. It is then delivered, unless a step of such a handler is outstanding. So it
+depends only on the order of results, and is the same in every replay.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from types import FrameType
+from typing import Any
+from weakref import WeakKeyDictionary, WeakSet
+
+from holon_actors.durable.replay.tasks import JobTask
+from holon_actors.util.asyncio_private import (
+    awaited_by,
+    error_of,
+    has_exited,
+    is_exiting,
+    owner_of,
+    task_group_in,
+)
+
+__all__ = ["Cancellations"]
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """A call of `cancel`."""
+
+    level: int = 0
+    message: Any = None
+    source: _Delivery | None = None  # that of a task which waits for this one, and passes it on
+    through_group: bool = False  # it passes it on through its `TaskGroup`
+    failed_group: asyncio.TaskGroup | None = None  # that cancels its body, as a task has failed
+    repeats: _Delivery | None = None  # an earlier one, which may have got lost
+    spares_handlers: bool = False  # it waits for their end, whatever they do
+
+
+@dataclass(slots=True, eq=False)
+class _Delivery:
+    """A request that asyncio has carried out, with the state of its task at that time."""
+
+    task: JobTask
+    request: _Request
+    awaited: asyncio.Future[Any] | None
+    cancels_received: int
+    is_repeated: bool = False
+
+
+class Cancellations:
+    """The cancellations of one job's tasks. Call `deliver_due` whenever all of them wait."""
+
+    def __init__(self) -> None:
+        self.protects_cleanup = True  # False in the replay of what 0.2.0 has recorded
+        self.asked: WeakSet[JobTask] = WeakSet()  # to stop
+        self.missed: WeakSet[JobTask] = WeakSet()  # they have finished before the delivery
+        self.newly_deferred: dict[JobTask, None] = {}  # for the caller to take
+        self._deferred: dict[JobTask, list[_Request]] = {}
+        self._unchecked: dict[JobTask, None] = {}
+        self._shields: dict[JobTask, None] = {}
+        # By task: the outstanding calls and shields at or below it, each with the level at which
+        # the task has made the call, or has created the task that leads to it.
+        self._cleanups: dict[JobTask, dict[object, int]] = {}
+        self._passing: _Delivery | None = None
+        self._last: dict[JobTask, _Delivery] = {}
+        self._group_levels: WeakKeyDictionary[asyncio.TaskGroup, int] = WeakKeyDictionary()
+        self._aborting: dict[JobTask, dict[asyncio.TaskGroup, None]] = {}  # by owner
+        self._may_uncancel: WeakSet[asyncio.TaskGroup] = WeakSet()
+
+    # --- cleanup ---
+
+    def add_cleanup(self, task: JobTask, cleanup: object, level: int) -> None:
+        """Note a call of a task that is cleanup."""
+        for each in task.lineage():
+            self._cleanups.setdefault(each, {})[cleanup] = level
+            level = each.base_level
+
+    def remove_cleanup(self, task: JobTask, cleanup: object) -> None:
+        """Note that a call is no longer outstanding."""
+        for each in task.lineage():
+            self._cleanups.get(each, {}).pop(cleanup, None)
+
+    def add_shield(self, task: JobTask) -> None:
+        """Make all of a new task cleanup."""
+        task.base_level += 1
+        self._shields[task] = None
+        self.add_cleanup(task, task, task.base_level)
+
+    # --- requests ---
+
+    def cancel(self, task: JobTask, message: Any, caller: FrameType) -> None:
+        """Take a call of `task.cancel`."""
+        running = asyncio.current_task(task.get_loop())
+        if (source := self._passing) is not None:
+            self._take(task, _Request(source.request.level, message, source))
+        elif (group := task_group_in(caller)) is None:
+            level = running.level() if isinstance(running, JobTask) else 0
+            self._take(task, _Request(level, message))
+        elif task.group is group:
+            self._take(task, self._request_of_group(group, running))
+        elif task is not running:
+            self._aborting.setdefault(task, {})[group] = None
+            self._take(task, _Request(task.base_level, failed_group=group))
+        elif not self.protects_cleanup:  # from 3.13 on, a group that has failed cancels once more
+            task.cancel_now(message)
+
+    def _request_of_group(self, group: asyncio.TaskGroup, running: object) -> _Request:
+        owner = owner_of(group)
+        assert isinstance(owner, JobTask)
+        self._aborting.setdefault(owner, {})[group] = None
+        level = self._group_levels[group]
+        if running is not owner:
+            return _Request(level)
+        is_cancelled = isinstance(sys.exception(), asyncio.CancelledError)
+        source = self._last.get(owner) if is_cancelled else None
+        level = min(level, max(owner.level() - 1, 0))  # the group's own exit is no cleanup
+        return _Request(level, source=source, through_group=True)
+
+    def may_uncancel(self, caller: FrameType) -> bool:
+        """Return False for a `TaskGroup` whose cancellation has not been delivered."""
+        group = task_group_in(caller)
+        if group is None or not self.protects_cleanup:
+            return True
+        is_delivered = group in self._may_uncancel
+        self._may_uncancel.discard(group)
+        return is_delivered
+
+    def cancel_task(self, task: JobTask) -> None:
+        """Cancel a task from where it was created. For the main task, that is outside the job."""
+        self._take(task, _Request(task.base_level))
+
+    def cancel_left_over(self, task: JobTask) -> None:
+        """Cancel a task that outlives the function. If it was cancelled before, its handlers are
+        not interrupted.
+        """
+        if task not in self._deferred:
+            self._defer(task, _Request(spares_handlers=task in self._last))
+
+    def _take(self, task: JobTask, request: _Request) -> None:
+        if request.level > task.base_level:
+            request = replace(request, level=task.base_level)
+        may_wait = (
+            task in self._deferred
+            or task in self._shields
+            or task in self._aborting
+            or task is asyncio.current_task(task.get_loop())
+        )
+        if self.protects_cleanup and (may_wait or task.level() > request.level):
+            self._defer(task, request)
+        else:
+            self._deliver(task, request)
+
+    def _defer(self, task: JobTask, request: _Request) -> None:
+        if request.failed_group is None:
+            self.asked.add(task)
+        self._deferred.setdefault(task, []).append(request)
+        self._unchecked[task] = self.newly_deferred[task] = None
+
+    def _deliver(self, task: JobTask, request: _Request) -> None:
+        delivery = _Delivery(task, request, awaited_by(task), task.cancels_received)
+        if request.failed_group is None:
+            self.asked.add(task)
+            self._last[task] = delivery
+        else:
+            self._may_uncancel.add(request.failed_group)
+        outer, self._passing = self._passing, delivery
+        try:
+            task.cancel_now(request.message)
+        finally:
+            self._passing = outer
+
+    # --- deferred requests ---
+
+    @property
+    def has_deferred(self) -> bool:
+        """True if a cancellation waits."""
+        return bool(self._deferred)
+
+    def is_deferred(self, task: JobTask) -> bool:
+        """Return whether a cancellation of a task waits."""
+        return task in self._deferred
+
+    def last_delivery(self, task: JobTask) -> object:
+        """Return a value that changes whenever a cancellation from outside reaches a task."""
+        return self._last.get(task)
+
+    def deliver_due(self, active: Iterable[JobTask]) -> None:
+        """Deliver what need not wait any more. The `active` tasks have run since the last call."""
+        tasks, self._unchecked = self._unchecked, {}
+        tasks.update((each, None) for task in active for each in task.lineage())
+        for task in [each for each in tasks if each in self._deferred]:
+            self._check(task)
+
+    @property
+    def has_unchecked(self) -> bool:
+        """True if `deliver_due` has not seen a request yet."""
+        return bool(self._unchecked)
+
+    def _check(self, task: JobTask) -> None:
+        requests = [each for each in self._deferred.pop(task) if not _is_obsolete(task, each)]
+        groups = [each for each in self._aborting.pop(task, ()) if not has_exited(each)]
+        if groups:
+            self._aborting[task] = dict.fromkeys(groups)
+        level = task.level()
+        waiting = []
+        for request in requests:
+            # A group that waits for its cancelled tasks would swallow another cancellation.
+            is_held = bool(groups) and request.failed_group is None
+            if is_held or self._must_wait(task, request, level):
+                waiting.append(request)
+            else:
+                self._deliver(task, request)
+        if waiting:
+            self._deferred[task] = waiting
+
+    def _must_wait(self, task: JobTask, request: _Request, level: int) -> bool:
+        earlier = request.repeats
+        if task in self._shields or (earlier and earlier.awaited is awaited_by(task)):
+            return True
+        if level <= request.level:
+            return False
+        cleanups = self._cleanups.get(task, {})
+        return request.spares_handlers or any(each > request.level for each in cleanups.values())
+
+    # --- tasks ---
+
+    def task_created(self, task: JobTask) -> None:
+        """Note a new task."""
+        if task.group is not None:
+            level = self._group_levels.get(task.group, task.base_level)
+            self._group_levels[task.group] = min(level, task.base_level)
+
+    def task_finished(self, task: JobTask) -> None:
+        """Forget a task. Cancellations that it has missed go back to where they came from."""
+        if task in self._shields:
+            del self._shields[task]
+            self.remove_cleanup(task, task)
+        for by_task in (self._cleanups, self._last, self._aborting):
+            by_task.pop(task, None)
+        for request in self._deferred.pop(task, ()):
+            self._return(task, request)
+
+    def _return(self, task: JobTask, request: _Request) -> None:
+        if _is_obsolete(task, request) or request.failed_group is not None:
+            return
+        self.missed.add(task)
+        source = request.source
+        # A group raises its `CancelledError` unless it has another error to raise.
+        if source is None or source.is_repeated or (request.through_group and not error_of(task)):
+            return
+        source.is_repeated = True
+        again = replace(source.request, repeats=None if request.through_group else source)
+        if source.task.done():
+            self._return(source.task, again)
+        else:
+            self._defer(source.task, again)
+
+
+def _is_obsolete(task: JobTask, request: _Request) -> bool:
+    if request.failed_group is not None:
+        return is_exiting(request.failed_group)
+    earlier = request.repeats
+    return earlier is not None and task.cancels_received > earlier.cancels_received

@@ -1,0 +1,191 @@
+"""The running code of one job: its tasks, their cancellation, and their failures."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Iterable
+from contextvars import Context
+from functools import partial
+from types import FrameType
+from typing import Any
+from weakref import WeakSet
+
+from holon_actors.durable.replay.barriers import Barriers
+from holon_actors.durable.replay.calls import Call
+from holon_actors.durable.replay.cancellations import Cancellations
+from holon_actors.durable.replay.failures import Failures
+from holon_actors.durable.replay.job_loop import JobLoop, is_internal
+from holon_actors.durable.replay.tasks import JobTask, tasks_behind
+from holon_actors.util.asyncio_private import error_of, task_group_in
+
+__all__ = ["JobCode"]
+
+_PROTECTED = ("step", "backoff", "loop")  # the kinds of calls that are cleanup in a handler
+
+
+class JobCode:
+    """Runs the function of a job and its tasks, one turn at a time. It is their `TaskObserver`."""
+
+    def __init__(self, function: Coroutine[Any, Any, Any], context: Context, failures: Failures):
+        self.cancellations = Cancellations()
+        self.failures = failures
+        self.is_stopped = False  # the function was cancelled from outside
+        self.loop = JobLoop(self)  # type: ignore[abstract]  # it rejects the other methods
+        self._barriers = Barriers()
+        self._active: dict[JobTask, None] = {}  # in this turn
+        self._calls: list[Call] = []  # of this turn
+        self._left_over: list[JobTask] = []  # they have outlived the function and their creators
+        self._shielded: WeakSet[JobTask] = WeakSet()  # by `asyncio.shield`
+        self.main: JobTask | None = None
+        self.main = self.loop.create_task(function, context=context)
+
+    @property
+    def has_returned(self) -> bool:
+        """True once the function has returned or raised. Its tasks may still run."""
+        return self.main is None or self.main.done()
+
+    def run_turn(self) -> None:
+        """Run the code until all its tasks wait."""
+        loop = self.loop
+        cancellations = self.cancellations
+        loop.run()
+        while (cancellations.has_deferred or self._left_over) and not loop.is_unwinding:
+            left_over, self._left_over = self._left_over, []
+            for task in (each for each in left_over if not each.done()):
+                cancellations.cancel_left_over(task)
+            cancellations.deliver_due(self._active)
+            if not loop.run() and not cancellations.has_unchecked:
+                break
+        if cancellations.newly_deferred:
+            deferred, cancellations.newly_deferred = cancellations.newly_deferred, {}
+            waiting = filter(cancellations.is_deferred, deferred)
+            self._wait_for_steps({each: None for task in waiting for each in task.subtree()})
+        self._barriers.end_turn(self._active, self._calls)
+        self._active.clear()
+        self._calls.clear()
+
+    def stop(self) -> None:
+        """Cancel the function."""
+        if self.main is not None and not self.main.done():
+            self.is_stopped = True
+            self.cancellations.cancel_task(self.main)
+
+    @property
+    def was_cancelled(self) -> bool:
+        """True if the function has finished after it has received the cancellation of `stop`."""
+        return self.is_stopped and self.main not in self.cancellations.missed
+
+    def close(self) -> None:
+        """Unwind the code, and drop the references to it."""
+        main, self.main = self.main, None
+        self.loop.cancel_all()
+        if main is not None and main.done() and not main.cancelled():
+            main.exception()  # or asyncio would report it
+        self.cancellations = Cancellations()
+        self._barriers = Barriers()
+        self._active.clear()
+        self._calls.clear()
+        self.failures.hidden.clear()
+
+    # --- calls ---
+
+    def call_made(self, task: JobTask, call: Call) -> None:
+        """Note a call of the running task."""
+        call.level = task.level()
+        self._calls.append(call)
+        if call.kind != "timeout":
+            self.failures.call_made(task)
+            task.call = call
+        if call.level and call.kind in _PROTECTED:
+            self.cancellations.add_cleanup(task, call, call.level)
+
+    def call_finished(self, task: JobTask, call: Call) -> None:
+        """Note that the running task no longer waits for a call."""
+        if task.call is call:
+            task.call = None
+        if call.level:
+            self.cancellations.remove_cleanup(task, call)
+        if not call.is_withdrawn:
+            call.leave_barriers()
+        elif call.kind in ("step", "child"):
+            call.is_left_over = self.has_returned and not self.is_stopped
+            call.is_shielded = self.has_returned and task in self._shielded
+            self._barriers.add(call)
+
+    def _wait_for_steps(self, tasks: Iterable[JobTask]) -> None:
+        """Have what follows wait for the steps that a cancellation has not reached."""
+        for task in tasks:
+            call = task.call
+            if call is not None and call.kind == "step" and not call.is_abandoned:
+                self._barriers.add(call)
+
+    # --- what the tasks report ---
+
+    def task_created(self, task: JobTask, caller: FrameType) -> None:
+        """Put a new task into the tree."""
+        creator = asyncio.current_task(self.loop)
+        task.group = task_group_in(caller)
+        if isinstance(creator, JobTask):
+            task.parent = creator
+            task.base_level = creator.level()
+            if creator in self._shielded:
+                self._shielded.add(task)
+        elif not self.has_returned:  # a callback has created it
+            task.parent = self.main
+        elif self.main is not None:
+            self._left_over.append(task)
+        if task.parent is not None:
+            task.parent.children[task] = None
+        self.cancellations.task_created(task)
+        self.failures.task_created(task)
+
+    def task_resumes(self, task: JobTask, error: BaseException | None) -> None:
+        """Note that a task runs."""
+        self._active[task] = None
+        if isinstance(error, asyncio.CancelledError):
+            task.cancels_received += 1
+        elif self.failures.hidden and task.awaited is not None:
+            self.failures.received(error or task.awaited.result())
+
+    def task_inspected(self, task: JobTask, caller: FrameType) -> None:
+        """Note that what runs now may depend on a finished task."""
+        self._active[task] = None
+        if self.failures.hidden and not is_internal(caller):
+            self.failures.received(error_of(task))
+
+    def task_finished(self, task: JobTask) -> None:
+        """Take a task out of the tree."""
+        cancellations = self.cancellations
+        error = error_of(task)
+        error = error if isinstance(error, Exception) else None
+        failed = self.failures.task_finished(task, error)
+        if error is not None and task is not self.main and self._may_get_lost(task):
+            is_ending = task.cancels_received > 0 and (self.is_stopped or self.has_returned)
+            if any(record.is_cleanup for record in failed) or (is_ending and not failed):
+                self.failures.hide(error)
+        cancellations.task_finished(task)
+        if task.parent is None:
+            self._left_over += task.children
+        task.leave_tree()
+
+    def _may_get_lost(self, task: JobTask) -> bool:
+        """Return whether a task was cancelled, and its error may not be raised anywhere."""
+        cancellations = self.cancellations
+        return task.group is None and task in cancellations.asked and cancellations.protects_cleanup
+
+    def shield_created(self, inner: asyncio.Future[Any], outer: asyncio.Future[Any]) -> None:
+        """Note a call of `asyncio.shield`."""
+        self._shielded.update(tasks_behind(inner))
+        outer.add_done_callback(partial(self._shield_finished, inner))
+
+    def _shield_finished(self, inner: asyncio.Future[Any], outer: asyncio.Future[Any]) -> None:
+        if outer.cancelled():
+            self._wait_for_steps(tasks_behind(inner))
+
+    def cancel(self, task: JobTask, message: Any, caller: FrameType) -> None:
+        """Cancel a task, now or after its cleanup."""
+        self.cancellations.cancel(task, message, caller)
+
+    def may_uncancel(self, caller: FrameType) -> bool:
+        """Return whether the caller has a cancellation to take back."""
+        return self.cancellations.may_uncancel(caller)

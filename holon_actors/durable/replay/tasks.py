@@ -1,0 +1,165 @@
+"""The tasks of a job. They form a tree, and report what happens to them to an observer."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import Generator, Iterator
+from sys import _getframe
+from types import FrameType
+from typing import TYPE_CHECKING, Any, Protocol
+
+from holon_actors.durable.replay.handlers import handler_depth
+from holon_actors.util.asyncio_private import gathered_by
+
+if TYPE_CHECKING:
+    from holon_actors.durable.replay.calls import Call
+
+__all__ = ["JobTask", "TaskObserver", "current_job_task", "suspended_frames", "tasks_behind"]
+
+
+class TaskObserver(Protocol):
+    """What the tasks of a job report. `caller` is the frame that has called the task's method."""
+
+    def task_created(self, task: JobTask, caller: FrameType) -> None:
+        """Note a new task."""
+
+    def task_resumes(self, task: JobTask, error: BaseException | None) -> None:
+        """Note that a task runs, perhaps to receive an error."""
+
+    def task_inspected(self, task: JobTask, caller: FrameType) -> None:
+        """Note that code takes the outcome of a finished task."""
+
+    def task_finished(self, task: JobTask) -> None:
+        """Note that a task has finished. Nothing that waits for it has run yet."""
+
+    def shield_created(self, inner: asyncio.Future[Any], outer: asyncio.Future[Any]) -> None:
+        """Note a call of `asyncio.shield`."""
+
+    def cancel(self, task: JobTask, message: Any, caller: FrameType) -> None:
+        """Cancel an unfinished task, now or later."""
+
+    def may_uncancel(self, caller: FrameType) -> bool:
+        """Return whether the caller has a cancellation to take back."""
+
+
+class JobTask(asyncio.Task[Any]):
+    """A task whose position in a set is the same in every replay.
+
+    Its *level* is the number of handlers and of `flows.shield`s that its code is in, including
+    those in which it was created.
+    """
+
+    number = 0
+    observer: TaskObserver | None = None  # None once the job's code is closed
+    parent: JobTask | None = None  # its creator, or the nearest unfinished task above that
+    children: dict[JobTask, None]
+    base_level = 0  # at its creation
+    group: asyncio.TaskGroup | None = None
+    call: Call | None = None  # that it waits for
+    awaited: Any = None  # the future that it waits for, or has last waited for
+    cancels_received = 0
+
+    def __hash__(self) -> int:
+        return self.number
+
+    # --- the tree ---
+
+    def lineage(self) -> Iterator[JobTask]:
+        """Yield the task, and those above it."""
+        task: JobTask | None = self
+        while task is not None:
+            yield task
+            task = task.parent
+
+    def subtree(self) -> Iterator[JobTask]:
+        """Yield the task, and the unfinished ones below it."""
+        pending = [self]
+        while pending:
+            task = pending.pop()
+            yield task
+            pending += task.children
+
+    def leave_tree(self) -> None:
+        """Give the children of a finished task to its parent."""
+        parent = self.parent
+        for child in self.children:
+            child.parent = parent
+        if parent is not None:
+            del parent.children[self]
+            parent.children.update(self.children)
+        self.children = {}
+        self.awaited = self.call = self.group = None
+
+    def level(self) -> int:
+        """Return the level at which the task runs or waits."""
+        watched: Any = self.get_coro()
+        frames = watched.running_frames() if watched.is_running else suspended_frames(watched.work)
+        return self.base_level + handler_depth(frames)
+
+    # --- asyncio's methods ---
+
+    def cancel_now(self, message: Any = None) -> bool:
+        """Cancel the task as asyncio does."""
+        return super().cancel(message)
+
+    def cancel(self, msg: Any = None) -> bool:
+        if self.observer is None or self.done():
+            return super().cancel(msg)
+        self.observer.cancel(self, msg, _getframe(1))
+        return True
+
+    def uncancel(self) -> int:
+        if self.observer is None or self.observer.may_uncancel(_getframe(1)):
+            return super().uncancel()
+        return self.cancelling()
+
+    def result(self) -> Any:
+        self._note_inspection()
+        return super().result()
+
+    def exception(self) -> BaseException | None:
+        self._note_inspection()
+        return super().exception()
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        self._note_inspection()
+        return super().__await__()
+
+    def _note_inspection(self) -> None:
+        if self.observer is not None and self.done():
+            self.observer.task_inspected(self, _getframe(2))
+
+
+def current_job_task() -> JobTask:
+    """Return the task in which the calling code of a job runs."""
+    task = asyncio.current_task()
+    assert isinstance(task, JobTask)
+    return task
+
+
+def tasks_behind(future: asyncio.Future[Any]) -> Iterator[JobTask]:
+    """Yield the unfinished tasks that work for a task or a `gather`."""
+    if isinstance(future, JobTask) and not future.done():
+        yield from future.subtree()
+    for each in gathered_by(future):
+        yield from tasks_behind(each)
+
+
+def suspended_frames(work: Any) -> Iterator[FrameType]:
+    """Yield the frames of a suspended coroutine and of those that it awaits."""
+    while work is not None:
+        if hasattr(work, "cr_frame"):
+            frame, work = work.cr_frame, work.cr_await
+        elif hasattr(work, "gi_frame"):
+            frame, work = work.gi_frame, work.gi_yieldfrom
+        elif hasattr(work, "ag_frame"):
+            frame, work = work.ag_frame, work.ag_await
+        else:  # such as the result of `__await__`, which has no attribute for what it wraps
+            frame, work = None, next(filter(_is_suspendable, gc.get_referents(work)), None)
+        if frame is not None:
+            yield frame
+
+
+def _is_suspendable(value: object) -> bool:
+    return any(hasattr(type(value), name) for name in ("cr_frame", "gi_frame", "ag_frame"))

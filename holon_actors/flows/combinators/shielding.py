@@ -1,0 +1,86 @@
+"""`shield`: a flow that a cancellation does not interrupt."""
+
+# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# mypy: disable-error-code="overload-overlap"
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from typing import Any, ClassVar, overload
+
+from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows.combinators._types import A, B
+from holon_actors.flows.combinators.group import HoldingExits, original_of
+from holon_actors.flows.combinators.waiting import called_as_its_part
+from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, P, SyncFunction
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class ShieldBody(Body):
+    """Runs a flow to its end, and passes a cancellation on only then."""
+
+    kind: ClassVar[str] = "shield"
+    entry: ClassVar[int | None] = 0
+    outcome: ClassVar[int | None] = 0
+    flow: Flow[Any, Any]
+
+    @property
+    def parts(self) -> tuple[Part, ...]:
+        """The flow that is protected."""
+        return (Part("", self.flow),)
+
+    @property
+    def is_async(self) -> bool:
+        """Always True, as only an async call can be cancelled."""
+        return True
+
+    def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        import asyncio  # noqa: PLC0415
+
+        (call,) = wiring.calls
+
+        async def protected(value: Any) -> Any:
+            return await call(value)
+
+        async def run(value: Any) -> Any:
+            work = asyncio.create_task(HoldingExits(protected(value)))
+            cancellation = None
+            while not work.done():
+                try:
+                    await asyncio.wait([work])
+                except asyncio.CancelledError as error:
+                    cancellation = error
+            if not work.cancelled() and (failure := work.exception()) is not None:
+                raise original_of(failure)
+            if cancellation is not None:
+                raise cancellation
+            return work.result()
+
+        return run
+
+
+@overload
+def shield(f: AsyncFunction[P, A, B]) -> AsyncFunction[P, A, B]: ...
+@overload
+def shield(f: SyncFunction[P, A, B]) -> AsyncFunction[P, A, B]: ...
+@overload
+def shield(f: Flow[A, B]) -> AsyncFlow[A, B]: ...
+@overload
+def shield(f: Callable[P, Coroutine[Any, Any, B]]) -> AsyncFunction[P, Any, B]: ...
+@overload
+def shield(f: Callable[P, B]) -> AsyncFunction[P, Any, B]: ...
+def shield(f: Callable[..., Any]) -> Any:
+    """Run `f` to its end, even if the caller is cancelled or times out meanwhile. A `timeout`
+    within `f` still applies. The flow is always async, and has the parameters of `f`:
+    `await flows.shield(take_back)(order, refund=True)`.
+
+    In a job, all of `f` is cleanup, including its sleeps, events and child jobs, and the
+    cancellation is raised by the next call that is not. Without a store, it is raised when `f` has
+    returned.
+
+    Raises:
+        NotAFlow: `f` is not callable.
+    """
+    return called_as_its_part(ShieldBody(to_flow(f)))
