@@ -57,6 +57,7 @@ nav:
       - Nodes and membership: nodes.md
       - Raft: raft.md
       - Retries: retries.md
+      - Undoing an order: compensation.md
       - Debugging: debugging.md
       - Simulation: simulation.md
   - Operate:

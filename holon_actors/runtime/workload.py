@@ -202,8 +202,8 @@ class Workload:
 
     # --- cancellation and timeout ---
 
-    async def wait_for_attempt(self, execution: Execution[Any]) -> None:
-        """Return when the flow of a cancelled execution no longer runs."""
+    async def wait_for_process(self, execution: Execution[Any]) -> None:
+        """Return when the worker process of a cancelled execution no longer runs its flow."""
         if execution.withdrawn and execution.started and execution.lease is not None:
             ended = self._awaited_attempts.setdefault(execution, self.loop.create_future())
             await asyncio.shield(ended)

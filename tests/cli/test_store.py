@@ -103,6 +103,18 @@ def test_jobs_are_submitted_listed_shown_and_get_events(holon, shop):
     ]
 
 
+def test_a_job_is_terminated_without_a_worker_unless_it_has_finished(holon, shop):
+    for job, cents in [("waiting", 500), ("done", 5)]:
+        holon("submit", "order", "--input", cents, "--id", job, *STORE)
+    shop()
+    assert holon("jobs", "terminate", "waiting", *STORE).out == "terminated waiting\n"
+    again = data(holon("jobs", "terminate", "waiting", "--json", *STORE))
+    assert again == {"terminated": "waiting", "status": "cancelled"}
+    finished = holon("jobs", "terminate", "done", *STORE)
+    assert (finished.code, "has already finished: done" in finished.err) == (1, True)
+    assert holon("jobs", "terminate", "other", *STORE).code == 3
+
+
 def test_the_failed_jobs_of_a_flow_are_resumed(holon, shop, write):
     for job in "ab":
         holon("submit", "order", "--input", 13, "--id", job, *STORE)
@@ -147,6 +159,7 @@ def test_check_lists_the_jobs_that_new_code_would_stop(holon, shop, write, monke
     "words",
     [
         *("jobs", "jobs show a", "jobs cancel a", "jobs send a b", "jobs resume a"),
+        "jobs terminate a",
         *("jobs schedules", "jobs check shop.py", "submit shop.py:order --input [1]"),
     ],
 )

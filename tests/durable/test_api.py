@@ -70,7 +70,7 @@ async def test_bad_jobs_are_rejected_before_anything_is_stored(world):
         with pytest.raises(error):
             await client.submit(target, data, **options)
     assert not world.sim.store().table.rows
-    for method in (client.job, client.describe, client.cancel, client.resume):
+    for method in (client.job, client.describe, client.cancel, client.terminate, client.resume):
         with pytest.raises(JobNotFound):
             await method("unknown")
 

@@ -27,6 +27,7 @@ STAGES = {
     "rate_limit": lambda: same.rate_limit("1/s"),
     "result": same.result,
     "retry": same.retry,
+    "shield": lambda: flows.shield(same),
     "sleep": lambda: flows.sleep(1),
     "throttle": lambda: same.throttle(1),
     "timeout": lambda: same.timeout(1),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from contextvars import copy_context
 
 import pytest
@@ -107,3 +108,39 @@ def test_a_loop_lists_its_async_generators(loop) -> None:
         await generator.aclose()
 
     loop.run_until_complete(check())
+
+
+async def test_the_error_of_a_task_and_the_parts_of_a_gather_can_be_read() -> None:
+    async def fail() -> None:
+        raise KeyError
+
+    task = asyncio.create_task(fail())
+    await asyncio.wait([task])
+    assert isinstance(private.error_of(task), KeyError)
+    assert private.has_unretrieved_error(task)
+    gathered = asyncio.gather(task, return_exceptions=True)
+    assert (list(private.gathered_by(gathered)), private.gathered_by(task)) == ([task], ())
+    await gathered
+
+
+async def test_the_frames_of_a_shield_and_of_a_task_group_are_recognized(monkeypatch) -> None:
+    def create_future():
+        shielded.append(private.shielded_in(sys._getframe(1)))
+        return asyncio.Future()
+
+    def create_task(work, **_):
+        groups.append(private.task_group_in(sys._getframe(1)))
+        return asyncio.Task(work)
+
+    loop, inner, shielded, groups = asyncio.get_running_loop(), asyncio.Future(), [], []
+    async with asyncio.TaskGroup() as group:
+        with monkeypatch.context() as patch:
+            patch.setattr(loop, "create_future", create_future)
+            patch.setattr(loop, "create_task", create_task)
+            asyncio.shield(inner).cancel()
+            loop.create_future()
+            group.create_task(asyncio.sleep(0))
+        assert (shielded, groups) == ([inner, None], [group])
+        assert private.owner_of(group) is asyncio.current_task()
+        assert not private.is_exiting(group)
+    assert private.has_exited(group)

@@ -62,7 +62,7 @@ class StoppingJobs:
         for row, head in zip(own.values(), heads, strict=True):
             job = self._unreadable.job_of(head)
             if job is not None and job.head.stopping and job.head.ready_at is not None:
-                writes.append(self._claim(job))
+                writes.append(self._claim(job) if self._capacity.takes_stopping_jobs else None)
             elif job is not None or head is None:  # an engine of 0.2.0 leaves the row behind
                 deletion = Write(row.key, row.stamp, connection.new_row_version(), None)
                 writes.append(connection.write(deletion, retry_config_errors=True))

@@ -2,6 +2,7 @@
 
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient, JobOptions
 from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.job_trees import resume_tree
 from holon_actors.durable.client.new_jobs import (
     ID_MAX,
     NewJob,
@@ -42,5 +43,6 @@ __all__ = [
     "read_records",
     "read_schedules",
     "records_to_stop",
+    "resume_tree",
     "with_paused_children",
 ]

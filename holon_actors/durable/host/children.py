@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from hashlib import blake2b
 from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client import ID_MAX, NewJob, cancelled_child, child_job
+from holon_actors.durable.client import ID_MAX, NewJob, cancelled_child, child_job, resume_tree
 from holon_actors.durable.codec import load_error
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob
 from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import Call, pause_for
 from holon_actors.durable.rows import Head, Outcome, Record, child_nonce, keys
+from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.requirements import stages_of
-from holon_actors.jobs import JobCancelled
+from holon_actors.jobs import JobCancelled, JobNotFound
 from holon_actors.storage.store import Row
 
 __all__ = ["Children"]
@@ -119,15 +121,29 @@ class Children:
             if not await self._journal.durable():
                 return
             is_wanted = not record.is_stopping
+            if is_wanted and record.resume_with_force is not None:
+                await self._resume(record)
             is_created = is_wanted and await self._create_job(job, retry_config_errors=True)
-            if record.status == "running":
-                record.status = "waiting"
-                self._journal.save(record)
-            if record.is_stopping or not is_created:
+            if is_created and not record.is_stopping:
+                self._note_waiting(record)
+            else:
                 self._check_soon(run, record)
         finally:
             del self._creating[record]
             run.wake()
+
+    async def _resume(self, record: Record) -> None:
+        assert record.child is not None
+        # If it cannot be resumed, the check finds its error. If it has expired, it is created anew.
+        with suppress(ConfigError, JobNotFound):
+            connection = self._services.connection
+            await resume_tree(connection, record.child, force=bool(record.resume_with_force))
+        record.resume_with_force = None
+
+    def _note_waiting(self, record: Record) -> None:
+        if record.status == "running":
+            record.status = "waiting"
+            self._journal.save(record)
 
     # --- stopping ---
 
@@ -199,6 +215,7 @@ class Children:
         nonce = self._nonce_of(record)
         if not self._waits.has_child(nonce):
             return
+        self._note_waiting(record)
         if outcome is not None:  # the job may have taken the first copy before a `resume`
             journal.rows.send(journal.head.id, journal.head.nonce, nonce, outcome.value)
         elif head is None and record.is_stopping:

@@ -35,13 +35,15 @@ def finish_job(
         stops = [record for record in records if record.kind == "stop"]
         head.stopping = head.stopping or stops[0].name
         children = [each for stop in stops for each in _failed_children(records, stop)]
-        causes = causes + children
-        if error is None or isinstance(error, asyncio.CancelledError):
-            if not children:
-                outcome = rows.finish_stopped(records, now, services.retention_s)
-                _name_causes(head, stops)
-                return outcome
+        if isinstance(error, Exception):
+            causes = causes + children
+        elif children:
             error = load_error(children[0].data)
+            causes = children
+        else:
+            outcome = rows.finish_stopped(records, now, services.retention_s)
+            _name_causes(head, stops + causes + finished.causes.replaced)
+            return outcome
     if isinstance(error, asyncio.CancelledError):
         error = ExecutionCancelled(head.flow)
     try:
@@ -56,7 +58,7 @@ def finish_job(
         services.retention_s,
         in_cleanup=finished.has_failed_cleanup or finished.was_cancelled,
     )
-    _name_causes(head, causes)
+    _name_causes(head, [] if error is None else causes)
     head.replaced_seqs = [record.seq for record in finished.causes.replaced] or None
     count_job(services.steps.engine, head, records, error, now, job_input)
     return outcome

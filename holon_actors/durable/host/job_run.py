@@ -25,6 +25,7 @@ from holon_actors.flows import Flow
 __all__ = ["JobRun"]
 
 LINGER_S = 50.0  # for which a waiting job stays in memory
+_EXIT_S = 1.0  # for the steps that a shutdown stops
 _RESULTS_PER_TURN = 200
 
 _log = logging.getLogger("holon_actors.durable")
@@ -197,13 +198,19 @@ class JobRun:
         self.wake()
 
     def release_now(self) -> None:
-        """Release the job, and stop its steps."""
+        """Stop the job's steps, and release it. Those that can be stopped get a moment to exit, or
+        the next owner could undo a step that is still running.
+        """
         self.release()
         self._close_reason = self._close_reason or "released"
-        for step in self.operations.steps.values():
+        steps = self.operations.steps.values()
+        for step in steps:
             step.stop()
-        self._services.connection.loop.call_soon(
-            self._close_without_steps, context=self._services.context
+        if self._timer is not None:
+            self._timer.cancel()
+        delay_s = 0.0 if all(step.is_in_thread for step in steps) else _EXIT_S
+        self._timer = self._services.connection.loop.call_later(
+            delay_s, self._close_without_steps, context=self._services.context
         )
 
     def _close_without_steps(self) -> None:
@@ -389,7 +396,8 @@ class JobRun:
         assert self._waiting_since is not None
         is_far = due is not None and due > self._services.connection.now() + LINGER_S
         is_long = now - self._waiting_since >= LINGER_S
-        return is_long or (is_far and self.operations.waits.has_only_timers)
+        waits = self.operations.waits
+        return is_long or (is_far and waits.has_only_timers and waits.peek() is None)
 
     def _set_timer(self, due: float | None) -> None:
         """Read the store when a timer is due, so that its clock decides, or release a job that has

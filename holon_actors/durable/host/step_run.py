@@ -255,8 +255,8 @@ class StepRun:
         except asyncio.CancelledError:
             if self._task is not None and self._task.cancelling():
                 raise
-        if self._is_stopped:  # such as in a process, which takes a moment to exit
-            await execution.host.wait_for_attempt(execution)
+        if self._is_stopped and execution.isolation == "process":
+            await execution.host.wait_for_process(execution)
         return self._result_of(execution)
 
     # --- for both ---

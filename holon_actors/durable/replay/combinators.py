@@ -166,6 +166,7 @@ def _timeout(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             step = timer.future.result()
             error = OutcomeUnknown(step) if step else FlowTimeout(body.flow.label, body.limit_s)
             assert timer.record is not None
+            program.failures.timed_out(task, timer.record)
             raise program.failures.mark(timer.record, error) from None
         finally:
             program.withdraw(timer)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -28,17 +29,20 @@ class _Branches:
 
     running: int = 0
     failed: list[int] = field(default_factory=list)  # the numbers of records
+    replaced: list[int] = field(default_factory=list)  # see `Causes`
+    interrupted: list[_Branches] = field(default_factory=list)  # those of its cancelled tasks
 
 
 class Failures:
     """The failures in one run of a job. `records` are its current ones, by number."""
 
     def __init__(self, records: Mapping[int, Record], nonce: bytes) -> None:
-        # Errors of cancelled tasks that no code has received, by id.
-        self.hidden: dict[int, BaseException] = {}
+        # Errors of cleanup that no code has received, by id, and whether its task was cancelled.
+        self.hidden: dict[int, tuple[BaseException, bool]] = {}
         self._records = records
         self._nonce = nonce.hex()  # the error of a child job has that job's marks
         self._started_by: dict[JobTask, _Branches] = {}  # since its last call
+        self._interrupted: dict[JobTask, _Branches] = {}  # by the cancellation of their creator
         self._part_of: dict[JobTask, _Branches] = {}
         self._with_record: dict[int, list[_Branches]] = {}
 
@@ -63,64 +67,110 @@ class Failures:
             branches.running += 1
             self._part_of[task] = branches
 
+    def task_cancelled(self, task: JobTask) -> None:
+        """Note that a task receives a cancellation, instead of the outcomes of its branches."""
+        if (branches := self._started_by.pop(task, None)) is not None:
+            self._interrupted.setdefault(task, branches)
+
     def task_finished(self, task: JobTask, error: BaseException | None) -> list[Record]:
         """Note a finished task. Returns the records that its error comes from."""
         own = self._started_by.pop(task, None)
-        failed = [] if error is None else self.causes_of([error], with_branches=False).failed
-        if error is not None and not failed and own is not None:  # it reports them in its own words
-            failed = [self._records[seq] for seq in own.failed if seq in self._records]
+        failed, replaced = self._named_by([] if error is None else [error])
+        if error is not None and not failed:  # it may report those of its branches in its own words
+            failed, replaced = self._causes_in(own)
             for record in failed[:1]:
                 vars(error)[_RECORD_KEY] = self._nonce, record.seq
         if (branches := self._part_of.pop(task, None)) is not None:
             branches.running -= 1
-            for record in failed:
-                branches.failed.append(record.seq)
-                self._with_record.setdefault(record.seq, []).append(branches)
+            branches.replaced += (record.seq for record in replaced)
+            self._add(branches, failed)
+            interrupted = self._interrupted.pop(task, None)
+            if interrupted is not None and (error is not None or task.cancelled()):
+                branches.interrupted.append(interrupted)
+        return failed
+
+    def timed_out(self, task: JobTask, timer: Record) -> None:
+        """Note that a timeout has cancelled the branch that a task has started last."""
+        if (branches := self._started_by.get(task)) is not None:
+            self._add(branches, [timer])
+
+    def _add(self, branches: _Branches, records: Iterable[Record]) -> None:
+        for record in records:
+            branches.failed.append(record.seq)
+            self._with_record.setdefault(record.seq, []).append(branches)
         if len(self._with_record) > 2 * len(self._records):
             known = self._with_record
             self._with_record = {seq: each for seq, each in known.items() if seq in self._records}
-        return failed
 
-    def hide(self, error: BaseException) -> None:
-        """Note the error of a cancelled task, which may never reach any code."""
+    def hide(self, error: BaseException, *, is_cancelled: bool) -> None:
+        """Note the error of a task's cleanup, which may never reach any code."""
         if len(self.hidden) < _HIDDEN_MAX:
-            self.hidden[id(error)] = error
+            self.hidden[id(error)] = error, is_cancelled
 
     def received(self, outcome: object) -> None:
         """Note what a task receives: an error, or perhaps the list of a `gather`."""
         for each in outcome if type(outcome) is list else (outcome,):
             self.hidden.pop(id(each), None)
 
-    def still_hidden(self) -> list[BaseException]:
-        """Return the hidden errors, except those of iterations that a replay would skip."""
+    def still_hidden(self, *, is_stopped: bool) -> list[BaseException]:
+        """Return the errors that a cancellation has hidden, except for those of iterations that a
+        replay would skip.
+        """
         return [
             error
-            for error in self.hidden.values()
-            if _RECORD_KEY not in vars(error) or self.causes_of([error], with_branches=False).failed
+            for error, is_cancelled in self.hidden.values()
+            if is_cancelled or is_stopped
+            if _RECORD_KEY not in vars(error) or self._named_by([error]).failed
         ]
 
     # --- causes ---
 
-    def causes_of(self, errors: Iterable[BaseException], *, with_branches: bool = True) -> Causes:
-        """Return the failures among errors and those that they came from. If a branch has failed,
-        those of the other branches count too, as code often raises only the first.
+    def unseen_by(self, main: JobTask) -> Causes:
+        """Return the failures of branches that the cancelled function has not got to see."""
+        return self._causes_in(self._interrupted.get(main))
+
+    def causes_of(self, errors: Iterable[BaseException]) -> Causes:
+        """Return the failures that have led to errors. If a branch has failed, those of the other
+        branches count too, as code often raises only the first.
         """
-        failed: dict[Record, None] = {}
-        replaced: dict[Record, None] = {}
-        seen: set[int] = set()
-        pending: list[BaseException | None] = list(errors)
+        failed, replaced = self._named_by(errors)
+        seen: set[_Branches] = set()
         for found in (failed, replaced):
-            handled: list[BaseException | None] = []
-            while pending:
-                for record, error in self._failures_in(pending.pop(0), seen):
-                    found[record] = None
-                    if record.is_cleanup:
-                        (handled if found is failed else pending).append(error.__context__)
-            pending = handled
-        if with_branches:
-            failed = self._with_other_branches(failed)
-            replaced = self._with_other_branches(replaced)
-        return Causes(list(failed), [each for each in replaced if each not in failed])
+            for record in found:  # the list grows meanwhile
+                for branches in self._with_record.get(record.seq, ()):
+                    if branches not in seen:
+                        seen.add(branches)
+                        more = self._causes_in(branches)
+                        found.extend(more.failed)
+                        replaced.extend(more.replaced)
+        unique = dict.fromkeys(failed)
+        return Causes(
+            list(unique), [each for each in dict.fromkeys(replaced) if each not in unique]
+        )
+
+    def _causes_in(self, branches: _Branches | None) -> Causes:
+        causes = Causes([], [])
+        records = self._records
+        pending = [] if branches is None else [branches]
+        while pending:
+            each = pending.pop()
+            causes.failed.extend(records[seq] for seq in each.failed if seq in records)
+            causes.replaced.extend(records[seq] for seq in each.replaced if seq in records)
+            pending += each.interrupted
+        return causes
+
+    def _named_by(self, errors: Iterable[BaseException]) -> Causes:
+        """Return the failures among errors and those that they came from."""
+        causes = Causes([], [])
+        seen: set[int] = set()
+        pending = deque((error, causes.failed) for error in errors)
+        while pending:
+            error, found = pending.popleft()
+            for record, failure in self._failures_in(error, seen):
+                found.append(record)
+                if record.is_cleanup and failure.__context__ is not None:
+                    pending.append((failure.__context__, causes.replaced))
+        return causes
 
     def _failures_in(
         self, error: BaseException | None, seen: set[int]
@@ -138,13 +188,3 @@ class Failures:
                     pending += [each.__context__, each.__cause__]
                     if isinstance(each, BaseExceptionGroup):
                         pending += each.exceptions[::-1]
-
-    def _with_other_branches(self, records: dict[Record, None]) -> dict[Record, None]:
-        numbers = [record.seq for record in records]
-        seen: set[_Branches] = set()
-        for number in numbers:  # the list grows meanwhile
-            for branches in self._with_record.get(number, ()):
-                if branches not in seen:
-                    seen.add(branches)
-                    numbers += branches.failed
-        return {self._records[seq]: None for seq in numbers if seq in self._records}

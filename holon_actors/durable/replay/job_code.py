@@ -57,9 +57,7 @@ class JobCode:
             if not loop.run() and not cancellations.has_unchecked:
                 break
         if cancellations.newly_deferred:
-            deferred, cancellations.newly_deferred = cancellations.newly_deferred, {}
-            waiting = filter(cancellations.is_deferred, deferred)
-            self._wait_for_steps({each: None for task in waiting for each in task.subtree()})
+            self._wait_for_protected_steps()
         self._barriers.end_turn(self._active, self._calls)
         self._active.clear()
         self._calls.clear()
@@ -112,6 +110,15 @@ class JobCode:
             call.is_shielded = self.has_returned and task in self._shielded
             self._barriers.add(call)
 
+    def _wait_for_protected_steps(self) -> None:
+        """Have what follows wait for the steps in flight that have deferred a cancellation."""
+        cancellations = self.cancellations
+        deferred, cancellations.newly_deferred = cancellations.newly_deferred, {}
+        new = set(self._calls)
+        waiting = filter(cancellations.is_deferred, deferred)
+        tasks = {each: None for task in waiting for each in task.subtree()}
+        self._wait_for_steps(task for task in tasks if task.call not in new)
+
     def _wait_for_steps(self, tasks: Iterable[JobTask]) -> None:
         """Have what follows wait for the steps that a cancellation has not reached."""
         for task in tasks:
@@ -144,6 +151,7 @@ class JobCode:
         self._active[task] = None
         if isinstance(error, asyncio.CancelledError):
             task.cancels_received += 1
+            self.failures.task_cancelled(task)
         elif self.failures.hidden and task.awaited is not None:
             self.failures.received(error or task.awaited.result())
 
@@ -159,19 +167,15 @@ class JobCode:
         error = error_of(task)
         error = error if isinstance(error, Exception) else None
         failed = self.failures.task_finished(task, error)
-        if error is not None and task is not self.main and self._may_get_lost(task):
+        is_raised = task is self.main or task.group is not None
+        if error is not None and not is_raised and cancellations.protects_cleanup:
             is_ending = task.cancels_received > 0 and (self.is_stopped or self.has_returned)
             if any(record.is_cleanup for record in failed) or (is_ending and not failed):
-                self.failures.hide(error)
+                self.failures.hide(error, is_cancelled=task in cancellations.asked)
         cancellations.task_finished(task)
         if task.parent is None:
             self._left_over += task.children
         task.leave_tree()
-
-    def _may_get_lost(self, task: JobTask) -> bool:
-        """Return whether a task was cancelled, and its error may not be raised anywhere."""
-        cancellations = self.cancellations
-        return task.group is None and task in cancellations.asked and cancellations.protects_cleanup
 
     def shield_created(self, inner: asyncio.Future[Any], outer: asyncio.Future[Any]) -> None:
         """Note a call of `asyncio.shield`."""

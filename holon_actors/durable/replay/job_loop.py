@@ -139,6 +139,9 @@ class JobLoop(asyncio.AbstractEventLoop):
         if outer is not None and caller is not None:
             leave_task(outer, caller)
         set_running_loop(self)
+        # Or the outer loop would close the job's generators, and so call their steps directly.
+        hooks = sys.get_asyncgen_hooks()
+        sys.set_asyncgen_hooks(None, hooks.finalizer)
         try:
             while ready and max_callbacks != 0:
                 handle = ready.popleft()
@@ -146,6 +149,7 @@ class JobLoop(asyncio.AbstractEventLoop):
                     run_handle(handle)
                 max_callbacks = max_callbacks and max_callbacks - 1
         finally:
+            sys.set_asyncgen_hooks(*hooks)
             set_running_loop(outer)
             if outer is not None and caller is not None:
                 enter_task(outer, caller)

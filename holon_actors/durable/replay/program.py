@@ -172,10 +172,10 @@ class Program(Recorder):
             result = code.main.result()
         except BaseException as raised:  # noqa: BLE001  # of the job, not of this code
             error = raised
-        hidden = self.failures.still_hidden()
+        hidden = self.failures.still_hidden(is_stopped=code.is_stopped)
         errors = [error, *hidden] if isinstance(error, Exception) else hidden
         if not errors:
-            return Finished(result, error, was_cancelled=code.was_cancelled)
+            return Finished(result, error, self.failures.unseen_by(code.main), code.was_cancelled)
         for other in errors[1 : 1 + _NOTED_MAX]:
             add_note(errors[0], f"cleanup has failed too: {type(other).__name__}: {other}")
         causes = self.failures.causes_of(errors)
@@ -231,6 +231,7 @@ class Program(Recorder):
         """Make a call. With `record`, its result will replace that of an earlier call."""
         if self._loop.is_unwinding:
             raise Unwind
+        task = current_job_task()
         place = current_place.get()
         future = self._loop.create_future()
         call = Call(kind, name, digest, has_effects, place, future, subject, value, record=record)
@@ -243,7 +244,7 @@ class Program(Recorder):
             for watch in place.watches:
                 watch.calls[call] = None
         self.replay.request(call)
-        self.code.call_made(current_job_task(), call)
+        self.code.call_made(task, call)
         return call
 
     async def result_of(self, call: Call) -> Any:

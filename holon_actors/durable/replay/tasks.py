@@ -10,6 +10,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, Protocol
 
 from holon_actors.durable.replay.handlers import handler_depth
+from holon_actors.errors import ConfigError
 from holon_actors.util.asyncio_private import gathered_by
 
 if TYPE_CHECKING:
@@ -134,7 +135,11 @@ class JobTask(asyncio.Task[Any]):
 def current_job_task() -> JobTask:
     """Return the task in which the calling code of a job runs."""
     task = asyncio.current_task()
-    assert isinstance(task, JobTask)
+    if not isinstance(task, JobTask):
+        raise ConfigError(
+            "a durable function calls a flow outside of its job: if that is in an async generator,"
+            " close the generator with contextlib.aclosing"
+        )
     return task
 
 

@@ -164,6 +164,7 @@ class Record(Layout):
     is_cleanup: bool = False  # it was called in a handler or under `flows.shield`
     is_stopping: bool = False  # it is cancelled, and what follows has to wait for its outcome
     failed_in_cleanup: bool = False  # a child job, see `Outcome`
+    resume_with_force: bool | None = None  # not None: its child is resumed when it is called again
     # The engine that gave the code this result deferred cancellations, which 0.2.0 does not.
     protects_cleanup: bool = False
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored

@@ -32,17 +32,16 @@ class Resumption:
         by_seq: dict[int | None, Record] = {record.seq: record for record in records}
         numbers: Sequence[int | None] = head.failed_seqs or [head.step_seq]
         self._causes = [by_seq[seq] for seq in numbers if seq in by_seq]
-        self._keeps_stopping = self._decide_on_stop()
-        for record in (by_seq[seq] for seq in head.replaced_seqs or () if seq in by_seq):
-            if self._may_repeat_replaced(record):
-                self._causes.append(record)
+        replaced = [by_seq[seq] for seq in head.replaced_seqs or () if seq in by_seq]
+        self._keeps_stopping = self._decide_on_stop(replaced if force else [])
+        self._causes += [each for each in replaced if self._may_repeat_replaced(each)]
         self._affected = self._find_affected()
         self._repeated = dict.fromkeys(self._causes)
         self._repeated.update((each, None) for each in self._affected if each.status == "failed")
         if not force:
             self._check()
 
-    def _decide_on_stop(self) -> bool:
+    def _decide_on_stop(self, replaced: list[Record]) -> bool:
         """Return whether the job remains cancelled. A timeout remains only for failed cleanup."""
         head = self.job.head
         if head.stopping != "timeout" or head.status == "paused":
@@ -50,7 +49,7 @@ class Resumption:
         stop = next((each for each in self._records if each.kind == "stop"), None)
         if stop is None or stop in self._causes:
             return False
-        if all(each.is_cleanup or each.failed_in_cleanup for each in self._causes):
+        if all(each.is_cleanup or each.failed_in_cleanup for each in (*self._causes, *replaced)):
             return True
         self._causes.append(stop)
         return False
@@ -74,7 +73,8 @@ class Resumption:
             each
             for each in self._records
             if each.order is None and each.status in ("cancelled", "failed")
-            if (each.finished_at or 0.0) >= since and (each.is_cleanup or not self._keeps_stopping)
+            if (each.finished_at or 0.0) >= since
+            if each.is_cleanup or each.failed_in_cleanup or not self._keeps_stopping
         ]
 
     # --- force ---
@@ -89,7 +89,8 @@ class Resumption:
             )
         for each in self._affected:
             is_replaced = each.status == "cancelled" or each.failed_in_cleanup
-            if each.child and each.at_most_once and is_replaced:
+            is_wanted = each.is_cleanup or not self._keeps_stopping
+            if each.child and each.at_most_once and is_replaced and is_wanted:
                 raise _only_with_force(
                     f"{job}: child {each.name!r} was cancelled, and may have run steps with"
                     f" idempotent=False; {advice} it again from its start"
@@ -128,8 +129,12 @@ class Resumption:
 
     @property
     def failed_children(self) -> list[Record]:
-        """The records of the child jobs whose failures are repeated."""
-        return [each for each in self._repeated if each.child and each.status == "failed"]
+        """The records of the child jobs whose failures are repeated at once. One that has started
+        after another failure is resumed only when the code gets there again.
+        """
+        later = set(self._later(self._causes))
+        failed = (each for each in self._repeated if each.child and each.status == "failed")
+        return [each for each in failed if each not in later]
 
     @staticmethod
     def resumes_child(record: Record, child: Head) -> bool:
@@ -145,14 +150,18 @@ class Resumption:
         """Put the job into the queue. `children` has the jobs of `failed_children`."""
         job = self.job
         head = job.head
-        for record in self._later(self._causes):
-            record.is_exempt = True
-            job.save(record)
+        exempt = self._later(self._causes) + self._affected
         for record in self._unknown(list(self._repeated)):
             record.may_have_run = False
             job.save(record)
+        for record in exempt:
+            job.save(record)
         for record in self._repeated:
+            if record.child and record.status == "failed" and record not in children:
+                record.resume_with_force = self._force
             self._reset(record)
+        for record in exempt:
+            record.is_exempt = True
         for record, child in children.items():
             if child is None or (child.stopping == "cancelled" and child.status != "done"):
                 record.status = "cancelled"  # so that a new child replaces it

@@ -50,7 +50,7 @@ class Around:
     depth: int
     bodies: tuple[int, ...] = ()  # the blocks whose compensations undo it
     loose: frozenset[int] = frozenset()  # those of them that need not wait for it to finish
-    lost: frozenset[int] = frozenset()  # those that a timeout or a race is within
+    may_lose: bool = False  # to a timeout or in a race
     block: int | None = None  # whose compensation it is
     is_protected: bool = False  # no cancellation may reach it
     may_be_cancelled: bool = False  # by the code itself, without any failure
@@ -262,7 +262,7 @@ class Compensations:
         return replace(around, may_be_cancelled=True, is_protected=False)
 
     def _losing(self, around):
-        return replace(self._cancelling(around), lost=frozenset(around.bodies))
+        return replace(self._cancelling(around), may_lose=True)
 
     def sequence(self, around):
         a, b = self._two(around)

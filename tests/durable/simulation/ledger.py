@@ -68,7 +68,8 @@ class Ledger(Referee):
 
     def message_handled(self, name):
         """Note that an entity has handled the message of a step."""
-        self._check_order(name, exempt=self.steps[name].lost)
+        if not self.steps[name].may_lose:
+            self._check_order(name)
 
     def step_cancelled(self, name):
         """Note that a step has received a `CancelledError`."""
@@ -92,10 +93,10 @@ class Ledger(Referee):
             has_reason = self._is_gone(last.engine) or last.resumes < self.resumes
             self.require(has_reason, f"{attempt.name} repeats without a reason")
 
-    def _check_order(self, name, exempt=frozenset()):
+    def _check_order(self, name):
         around = self.steps[name]
         if not around.is_retried and not self.is_terminated:
-            undone = self._compensating.intersection(around.bodies) - around.loose - exempt
+            undone = self._compensating.intersection(around.bodies) - around.loose
             self.require(not undone, f"{name} takes effect after its compensation has started")
 
     def _check_cancelled_work(self, undo, block):

@@ -16,6 +16,7 @@ from tests.durable.simulation.compensations import Compensations, Declined, Refu
 from tests.durable.simulation.ledger import Ledger
 
 _ENDS_WITHIN_S = 3_000.0
+_SILENCE_S = 70.0  # without a write; the longest sleep is shorter
 _PAUSES_MAX = 4  # several jobs may be about to pause when one is resumed
 
 
@@ -116,7 +117,11 @@ class _Run:
         while not waiting.done():
             self.ledger.check()
             assert self.sim.time() < end, f"jobs do not end: {self.ledger.unfinished}"
-            await asyncio.wait([waiting], timeout=20)
+            progress = [waiting, self.ledger.after_writes(1)]
+            done, _ = await asyncio.wait(
+                progress, timeout=_SILENCE_S, return_when="FIRST_COMPLETED"
+            )
+            assert done, f"jobs do not end: {self.ledger.unfinished}"
         self.ledger.check()
         error = waiting.exception()
         expected = (Declined, RefundFailed, JobPaused, JobCancelled, JobTimeout)
@@ -146,7 +151,13 @@ class _Run:
         ledger.note_resume()
         await self.client.resume("job", force=True)
         outcome = await self._outcome()
-        allowed = {None: (), "cancelled": JobCancelled, "timeout": JobTimeout}[head.stopping]
-        is_stopped = isinstance(outcome, (allowed, JobTimeout) if head.timeout_s else allowed)
-        assert outcome is None or is_stopped, f"after {error!r}, resume gives {outcome!r}"
+        if head.stopping == "cancelled":  # it may never receive that, and keep its own error
+            is_right = not _has_any(outcome, (RefundFailed, JobPaused))
+        else:
+            is_right = outcome is None or isinstance(outcome, JobTimeout)
+        assert is_right, f"after {error!r}, resume gives {outcome!r}"
         ledger.check_compensations()
+
+
+def _has_any(error, classes):
+    return error is not None and ExceptionGroup("", [error]).subgroup(classes) is not None

@@ -5,6 +5,7 @@ import pytest
 from holon_actors.testing import Simulation, explore
 from tests.durable.simulation.changes import random_change
 from tests.durable.simulation.jobs import random_jobs, takeover
+from tests.durable.simulation.stopping import random_stops
 from tests.support.soak import SOAK, runs
 
 OPTIONS = {"shrink_s": 30.0 if SOAK else 0.0, "check_determinism": False}
@@ -12,6 +13,10 @@ OPTIONS = {"shrink_s": 30.0 if SOAK else 0.0, "check_determinism": False}
 
 def test_random_jobs_keep_their_guarantees_under_random_faults():
     explore(random_jobs, seeds=runs(200, quick=10), **OPTIONS)
+
+
+def test_random_compensations_keep_their_guarantees_when_jobs_are_stopped_and_resumed():
+    explore(random_stops, seeds=runs(200, quick=20), **OPTIONS)
 
 
 def test_a_changed_flow_continues_or_pauses_as_the_check_predicts():
@@ -22,7 +27,7 @@ def test_the_jobs_of_a_dead_engine_are_taken_over_within_its_lease_and_two_secon
     explore(takeover, seeds=runs(40, quick=4), **OPTIONS)
 
 
-@pytest.mark.parametrize("scenario", [random_jobs, random_change])
+@pytest.mark.parametrize("scenario", [random_jobs, random_stops, random_change])
 def test_the_same_seed_gives_the_same_run(scenario):
     def fingerprint(seed):
         simulation = Simulation(seed=seed)

@@ -94,6 +94,14 @@ async def test_an_operator_finds_paused_and_failed_jobs_and_continues_them(tmp_p
         await confirm(page, "Cancel job")
         await has_status(page, "cancelled")
 
+        await engine.submit("unknown", id="stuck")
+        await page.get_by_role("link", name="Durable jobs").click()
+        await page.get_by_role("searchbox", name="Job ID").fill("stuck")
+        await page.locator("#view td a", has_text="stuck").click()
+        await press(page, "Terminate job")
+        await confirm(page, "Terminate job")
+        await has_status(page, "cancelled")
+
         async with changed_job(path) as job:
             await page.locator("#attention").get_by_text("(flow-changed)").click()
             await press(page, "Force resume")
