@@ -8,7 +8,7 @@
 import sys
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 
-from holon_actors.durable.replay.handlers import handler_depth, is_supported
+from holon_actors.durable.replay.handlers import handler_depth, is_supported, running_depth
 from holon_actors.durable.replay.tasks import suspended_frames
 
 SHAPES = []
@@ -17,11 +17,8 @@ _REPEATS = 50  # so that the interpreter specializes the code
 
 class _Call:
     def __init__(self, expected):
-        frames, frame = [], sys._getframe(1)
-        while frame.f_code is not wrong_depths.__code__:
-            frames.append(frame)
-            frame = frame.f_back
-        self.expected, self.running, self.line = expected, handler_depth(frames), frames[1].f_lineno
+        self.expected, self.line = expected, sys._getframe(2).f_lineno
+        self.running = running_depth(sys._getframe(), wrong_depths.__code__)
 
     def __await__(self):
         yield self

@@ -28,7 +28,7 @@ def test_an_undo_that_does_not_wait_for_cancelled_work_is_found(monkeypatch):
 
 
 def test_cleanup_that_is_not_recognized_is_found(monkeypatch):
-    monkeypatch.setattr(tasks, "handler_depth", lambda frames: 0)
+    monkeypatch.setattr(tasks, "running_depth", lambda frame, until: 0)
     finds("cleanup is (interrupted|left out)", "try_finally", "step")
 
 

@@ -286,10 +286,12 @@ class JobRun:
                 self.pause(event)
             elif event is not None:
                 self._finish(event)
-            elif not self._is_over and not self._make_progress(program):
+            elif not (self._finished and operations.has_finished) and not self._make_progress(
+                program
+            ):
                 self._wait()
                 return
-            if self._is_over:
+            if self._finished and operations.has_finished:
                 self._close_reason = self._close_reason or self._finished
             if self._close_reason is not None:
                 return
@@ -297,10 +299,6 @@ class JobRun:
                 break
         self.head.status = "running"  # so that a shutdown queues it
         self.wake()
-
-    @property
-    def _is_over(self) -> bool:
-        return self._finished is not None and self.operations.has_finished
 
     def _take_changes(self, program: Program) -> None:
         for call in program.withdrawn:

@@ -67,7 +67,7 @@ class Operations:
             self._run.pause(
                 Pause("too-large", call.name, f"it has {RECORDS_MAX:,} records: {advice}")
             )
-        elif call.is_blocked and (call.kind == "loop" or (call.kind == "timeout" and is_new)):
+        elif (call.kind == "loop" or (call.kind == "timeout" and is_new)) and call.is_blocked:
             # Or the loop would discard cancelled work, and the wait would use up the time limit.
             self.pending[call] = None
         elif call.kind == "loop":

@@ -8,7 +8,6 @@ tasks of this turn were waiting for already. Other branches continue.
 from __future__ import annotations
 
 from collections.abc import Collection
-from weakref import WeakKeyDictionary
 
 from holon_actors.durable.replay.calls import Barrier, Call
 from holon_actors.durable.replay.tasks import JobTask
@@ -23,9 +22,7 @@ class Barriers:
         # Of this turn. Steps that a cancellation has spared wait for those that it has reached.
         self._cancelled = Barrier()
         self._spared = Barrier()
-        # Weak, as code may take the outcome of a task long after it has finished.
-        self._by_task: WeakKeyDictionary[JobTask, dict[Barrier, None]] = WeakKeyDictionary()
-        self._is_in_use = False
+        self.is_in_use = False
 
     def add(self, call: Call) -> None:
         """Have what follows this turn wait until the call has left its barrier."""
@@ -33,17 +30,16 @@ class Barriers:
         if call not in barrier.calls:
             call.holds += (barrier,)
             barrier.calls[call] = None
-        self._is_in_use = True
+        self.is_in_use = True
 
     def end_turn(self, active: Collection[JobTask], calls: Collection[Call]) -> None:
         """Give the calls of a turn their barriers. The `active` tasks have run in it."""
-        if not self._is_in_use:
-            return
         barriers = {self._cancelled: None, self._spared: None}
         self._cancelled = Barrier()
         self._spared = Barrier()
         for task in active:
-            barriers.update(self._by_task.pop(task, {}))
+            barriers.update(dict.fromkeys(task.barriers))
+            task.barriers = ()
         barriers = {each: None for each in barriers if each.calls}
         if not barriers:
             return
@@ -51,4 +47,5 @@ class Barriers:
             call.barriers = tuple(each for each in barriers if each not in call.holds)
         # The creator of a task may act on what that has done at any later time.
         for affected in {each for task in active for each in task.lineage()}:
-            self._by_task.setdefault(affected, {}).update(barriers)
+            kept = (each for each in affected.barriers if each.calls and each not in barriers)
+            affected.barriers = (*kept, *barriers)

@@ -13,6 +13,7 @@ from holon_actors.flows import Flow
 
 if TYPE_CHECKING:
     from holon_actors.durable.replay.program import Program
+    from holon_actors.durable.replay.tasks import JobTask
 
 __all__ = [
     "Attempts",
@@ -145,6 +146,7 @@ class Call:
     record: Record | None = None
     # Those of its place that had not lost yet. What a `finally` block calls after a loss is wanted.
     watches: tuple[Watch, ...] = ()
+    task: JobTask | None = None  # while it waits for the result
     level: int = 0  # see `JobTask`
     barriers: tuple[Barrier, ...] = ()  # that it waits for
     holds: tuple[Barrier, ...] = ()  # that wait for it
@@ -177,7 +179,7 @@ class Call:
     @property
     def is_blocked(self) -> bool:
         """True while it has to wait for cancelled work."""
-        return any(barrier.calls for barrier in self.barriers)
+        return bool(self.barriers) and any(barrier.calls for barrier in self.barriers)
 
     def is_protected_from(self, timeout: Call) -> bool:
         """Return whether it is cleanup of a handler within a timeout, which then has to wait."""

@@ -14,7 +14,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from types import FrameType
 from typing import Any
-from weakref import WeakKeyDictionary, WeakSet
 
 from holon_actors.durable.replay.tasks import JobTask
 from holon_actors.util.asyncio_private import (
@@ -27,6 +26,10 @@ from holon_actors.util.asyncio_private import (
 )
 
 __all__ = ["Cancellations"]
+
+# Attributes of a `TaskGroup`: the lowest level of its tasks, and whether it has cancelled its body.
+_LEVEL = "_holon_level"
+_IS_DELIVERED = "_holon_is_delivered"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +61,8 @@ class Cancellations:
 
     def __init__(self) -> None:
         self.protects_cleanup = True  # False in the replay of what 0.2.0 has recorded
-        self.asked: WeakSet[JobTask] = WeakSet()  # to stop
-        self.missed: WeakSet[JobTask] = WeakSet()  # they have finished before the delivery
         self.newly_deferred: dict[JobTask, None] = {}  # for the caller to take
-        self._deferred: dict[JobTask, list[_Request]] = {}
+        self.deferred: dict[JobTask, list[_Request]] = {}
         self._unchecked: dict[JobTask, None] = {}
         self._shields: dict[JobTask, None] = {}
         # By task: the outstanding calls and shields at or below it, each with the level at which
@@ -69,9 +70,12 @@ class Cancellations:
         self._cleanups: dict[JobTask, dict[object, int]] = {}
         self._passing: _Delivery | None = None
         self._last: dict[JobTask, _Delivery] = {}
-        self._group_levels: WeakKeyDictionary[asyncio.TaskGroup, int] = WeakKeyDictionary()
         self._aborting: dict[JobTask, dict[asyncio.TaskGroup, None]] = {}  # by owner
-        self._may_uncancel: WeakSet[asyncio.TaskGroup] = WeakSet()
+
+    def close(self) -> None:
+        """Drop the references to tasks, which refer to the job."""
+        for tasks in (self.deferred, self._shields, self._cleanups, self._last, self._aborting):
+            tasks.clear()
 
     # --- cleanup ---
 
@@ -114,7 +118,7 @@ class Cancellations:
         owner = owner_of(group)
         assert isinstance(owner, JobTask)
         self._aborting.setdefault(owner, {})[group] = None
-        level = self._group_levels[group]
+        level = vars(group)[_LEVEL]
         if running is not owner:
             return _Request(level)
         is_cancelled = isinstance(sys.exception(), asyncio.CancelledError)
@@ -127,9 +131,7 @@ class Cancellations:
         group = task_group_in(caller)
         if group is None or not self.protects_cleanup:
             return True
-        is_delivered = group in self._may_uncancel
-        self._may_uncancel.discard(group)
-        return is_delivered
+        return bool(vars(group).pop(_IS_DELIVERED, False))
 
     def cancel_task(self, task: JobTask) -> None:
         """Cancel a task from where it was created. For the main task, that is outside the job."""
@@ -139,14 +141,14 @@ class Cancellations:
         """Cancel a task that outlives the function. If it was cancelled before, its handlers are
         not interrupted.
         """
-        if task not in self._deferred:
+        if task not in self.deferred:
             self._defer(task, _Request(spares_handlers=task in self._last))
 
     def _take(self, task: JobTask, request: _Request) -> None:
         if request.level > task.base_level:
             request = replace(request, level=task.base_level)
         may_wait = (
-            task in self._deferred
+            task in self.deferred
             or task in self._shields
             or task in self._aborting
             or task is asyncio.current_task(task.get_loop())
@@ -158,17 +160,17 @@ class Cancellations:
 
     def _defer(self, task: JobTask, request: _Request) -> None:
         if request.failed_group is None:
-            self.asked.add(task)
-        self._deferred.setdefault(task, []).append(request)
+            task.was_asked_to_stop = True
+        self.deferred.setdefault(task, []).append(request)
         self._unchecked[task] = self.newly_deferred[task] = None
 
     def _deliver(self, task: JobTask, request: _Request) -> None:
         delivery = _Delivery(task, request, awaited_by(task), task.cancels_received)
         if request.failed_group is None:
-            self.asked.add(task)
+            task.was_asked_to_stop = True
             self._last[task] = delivery
         else:
-            self._may_uncancel.add(request.failed_group)
+            vars(request.failed_group)[_IS_DELIVERED] = True
         outer, self._passing = self._passing, delivery
         try:
             task.cancel_now(request.message)
@@ -176,15 +178,6 @@ class Cancellations:
             self._passing = outer
 
     # --- deferred requests ---
-
-    @property
-    def has_deferred(self) -> bool:
-        """True if a cancellation waits."""
-        return bool(self._deferred)
-
-    def is_deferred(self, task: JobTask) -> bool:
-        """Return whether a cancellation of a task waits."""
-        return task in self._deferred
 
     def last_delivery(self, task: JobTask) -> object:
         """Return a value that changes whenever a cancellation from outside reaches a task."""
@@ -194,7 +187,7 @@ class Cancellations:
         """Deliver what need not wait any more. The `active` tasks have run since the last call."""
         tasks, self._unchecked = self._unchecked, {}
         tasks.update((each, None) for task in active for each in task.lineage())
-        for task in [each for each in tasks if each in self._deferred]:
+        for task in [each for each in tasks if each in self.deferred]:
             self._check(task)
 
     @property
@@ -203,7 +196,7 @@ class Cancellations:
         return bool(self._unchecked)
 
     def _check(self, task: JobTask) -> None:
-        requests = [each for each in self._deferred.pop(task) if not _is_obsolete(task, each)]
+        requests = [each for each in self.deferred.pop(task) if not _is_obsolete(task, each)]
         groups = [each for each in self._aborting.pop(task, ()) if not has_exited(each)]
         if groups:
             self._aborting[task] = dict.fromkeys(groups)
@@ -217,7 +210,7 @@ class Cancellations:
             else:
                 self._deliver(task, request)
         if waiting:
-            self._deferred[task] = waiting
+            self.deferred[task] = waiting
 
     def _must_wait(self, task: JobTask, request: _Request, level: int) -> bool:
         earlier = request.repeats
@@ -233,8 +226,8 @@ class Cancellations:
     def task_created(self, task: JobTask) -> None:
         """Note a new task."""
         if task.group is not None:
-            level = self._group_levels.get(task.group, task.base_level)
-            self._group_levels[task.group] = min(level, task.base_level)
+            level = vars(task.group).get(_LEVEL, task.base_level)
+            vars(task.group)[_LEVEL] = min(level, task.base_level)
 
     def task_finished(self, task: JobTask) -> None:
         """Forget a task. Cancellations that it has missed go back to where they came from."""
@@ -243,13 +236,13 @@ class Cancellations:
             self.remove_cleanup(task, task)
         for by_task in (self._cleanups, self._last, self._aborting):
             by_task.pop(task, None)
-        for request in self._deferred.pop(task, ()):
+        for request in self.deferred.pop(task, ()):
             self._return(task, request)
 
     def _return(self, task: JobTask, request: _Request) -> None:
         if _is_obsolete(task, request) or request.failed_group is not None:
             return
-        self.missed.add(task)
+        task.has_missed_cancel = True
         source = request.source
         # A group raises its `CancelledError` unless it has another error to raise.
         if source is None or source.is_repeated or (request.through_group and not error_of(task)):

@@ -90,7 +90,7 @@ def _watch_cancellations() -> Callable[[], bool]:
     cancellations = current_place.get().program.code.cancellations
     before = cancellations.last_delivery(task)
     return lambda: (
-        cancellations.last_delivery(task) is not before and not cancellations.is_deferred(task)
+        cancellations.last_delivery(task) is not before and task not in cancellations.deferred
     )
 
 

@@ -51,6 +51,13 @@ class Failures:
         vars(error)[_RECORD_KEY] = self._nonce, record.seq
         return error
 
+    def close(self) -> None:
+        """Drop the references to tasks and errors, which refer to the job."""
+        self.hidden = {}
+        self._started_by = {}
+        self._interrupted = {}
+        self._part_of = {}
+
     # --- what the code does ---
 
     def call_made(self, task: JobTask) -> None:

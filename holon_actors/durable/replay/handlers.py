@@ -20,7 +20,7 @@ from typing import Any
 
 import holon_actors
 
-__all__ = ["handler_depth", "is_supported"]
+__all__ = ["handler_depth", "is_supported", "running_depth"]
 
 _OWN_CODE = dirname(holon_actors.__file__) + sep  # noqa: PTH120
 _CODES_MAX = 10_000
@@ -33,18 +33,31 @@ _known: dict[int, tuple[CodeType, dict[int, int]]] = {}
 
 def handler_depth(frames: Iterable[FrameType]) -> int:
     """Return how many handlers these frames are in. Those of Holon's own code do not count."""
+    return sum(_read(frame.f_code).get(frame.f_lasti, 0) for frame in frames)
+
+
+def running_depth(frame: FrameType | None, until: CodeType) -> int:
+    """Like `handler_depth`, for a frame and its callers. This runs for each step."""
     depth = 0
-    for frame in frames:
-        code = frame.f_code
-        known = _known.get(id(code))
-        if known is None:
-            if len(_known) >= _CODES_MAX:
-                _known.clear()
-            is_read = not code.co_filename.startswith(_OWN_CODE) and is_supported()
-            known = _known[id(code)] = code, _depths_of(code) if is_read else {}
-        if known[1]:
-            depth += known[1].get(frame.f_lasti, 0)
+    while frame is not None and (code := frame.f_code) is not until:
+        try:
+            depths = _known[id(code)][1]
+        except KeyError:
+            depths = _read(code)
+        if depths:
+            depth += depths.get(frame.f_lasti, 0)
+        frame = frame.f_back
     return depth
+
+
+def _read(code: CodeType) -> dict[int, int]:
+    known = _known.get(id(code))
+    if known is None:
+        if len(_known) >= _CODES_MAX:
+            _known.clear()
+        counts = not code.co_filename.startswith(_OWN_CODE) and is_supported()
+        known = _known[id(code)] = code, _depths_of(code) if counts else {}
+    return known[1]
 
 
 def _depths_of(code: CodeType) -> dict[int, int]:

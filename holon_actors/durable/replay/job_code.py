@@ -8,7 +8,6 @@ from contextvars import Context
 from functools import partial
 from types import FrameType
 from typing import Any
-from weakref import WeakSet
 
 from holon_actors.durable.replay.barriers import Barriers
 from holon_actors.durable.replay.calls import Call
@@ -35,7 +34,6 @@ class JobCode:
         self._active: dict[JobTask, None] = {}  # in this turn
         self._calls: list[Call] = []  # of this turn
         self._left_over: list[JobTask] = []  # they have outlived the function and their creators
-        self._shielded: WeakSet[JobTask] = WeakSet()  # by `asyncio.shield`
         self.main: JobTask | None = None
         self.main = self.loop.create_task(function, context=context)
 
@@ -48,8 +46,9 @@ class JobCode:
         """Run the code until all its tasks wait."""
         loop = self.loop
         cancellations = self.cancellations
-        loop.run()
-        while (cancellations.has_deferred or self._left_over) and not loop.is_unwinding:
+        if not loop.run() and not cancellations.newly_deferred:
+            return
+        while (cancellations.deferred or self._left_over) and not loop.is_unwinding:
             left_over, self._left_over = self._left_over, []
             for task in (each for each in left_over if not each.done()):
                 cancellations.cancel_left_over(task)
@@ -58,7 +57,8 @@ class JobCode:
                 break
         if cancellations.newly_deferred:
             self._wait_for_protected_steps()
-        self._barriers.end_turn(self._active, self._calls)
+        if self._barriers.is_in_use:
+            self._barriers.end_turn(self._active, self._calls)
         self._active.clear()
         self._calls.clear()
 
@@ -71,7 +71,7 @@ class JobCode:
     @property
     def was_cancelled(self) -> bool:
         """True if the function has finished after it has received the cancellation of `stop`."""
-        return self.is_stopped and self.main not in self.cancellations.missed
+        return self.is_stopped and self.main is not None and not self.main.has_missed_cancel
 
     def close(self) -> None:
         """Unwind the code, and drop the references to it."""
@@ -79,16 +79,16 @@ class JobCode:
         self.loop.cancel_all()
         if main is not None and main.done() and not main.cancelled():
             main.exception()  # or asyncio would report it
-        self.cancellations = Cancellations()
-        self._barriers = Barriers()
         self._active.clear()
         self._calls.clear()
-        self.failures.hidden.clear()
+        self.cancellations.close()
+        self.failures.close()
 
     # --- calls ---
 
     def call_made(self, task: JobTask, call: Call) -> None:
         """Note a call of the running task."""
+        call.task = task
         call.level = task.level()
         self._calls.append(call)
         if call.kind != "timeout":
@@ -99,15 +99,16 @@ class JobCode:
 
     def call_finished(self, task: JobTask, call: Call) -> None:
         """Note that the running task no longer waits for a call."""
+        call.task = None
         if task.call is call:
             task.call = None
         if call.level:
             self.cancellations.remove_cleanup(task, call)
-        if not call.is_withdrawn:
+        if call.holds and not call.is_withdrawn:
             call.leave_barriers()
-        elif call.kind in ("step", "child"):
+        elif call.is_withdrawn and call.kind in ("step", "child"):
             call.is_left_over = self.has_returned and not self.is_stopped
-            call.is_shielded = self.has_returned and task in self._shielded
+            call.is_shielded = self.has_returned and task.is_shielded
             self._barriers.add(call)
 
     def _wait_for_protected_steps(self) -> None:
@@ -115,7 +116,7 @@ class JobCode:
         cancellations = self.cancellations
         deferred, cancellations.newly_deferred = cancellations.newly_deferred, {}
         new = set(self._calls)
-        waiting = filter(cancellations.is_deferred, deferred)
+        waiting = (task for task in deferred if task in cancellations.deferred)
         tasks = {each: None for task in waiting for each in task.subtree()}
         self._wait_for_steps(task for task in tasks if task.call not in new)
 
@@ -135,8 +136,7 @@ class JobCode:
         if isinstance(creator, JobTask):
             task.parent = creator
             task.base_level = creator.level()
-            if creator in self._shielded:
-                self._shielded.add(task)
+            task.is_shielded = creator.is_shielded
         elif not self.has_returned:  # a callback has created it
             task.parent = self.main
         elif self.main is not None:
@@ -171,7 +171,7 @@ class JobCode:
         if error is not None and not is_raised and cancellations.protects_cleanup:
             is_ending = task.cancels_received > 0 and (self.is_stopped or self.has_returned)
             if any(record.is_cleanup for record in failed) or (is_ending and not failed):
-                self.failures.hide(error, is_cancelled=task in cancellations.asked)
+                self.failures.hide(error, is_cancelled=task.was_asked_to_stop)
         cancellations.task_finished(task)
         if task.parent is None:
             self._left_over += task.children
@@ -179,7 +179,8 @@ class JobCode:
 
     def shield_created(self, inner: asyncio.Future[Any], outer: asyncio.Future[Any]) -> None:
         """Note a call of `asyncio.shield`."""
-        self._shielded.update(tasks_behind(inner))
+        for task in tasks_behind(inner):
+            task.is_shielded = True
         outer.add_done_callback(partial(self._shield_finished, inner))
 
     def _shield_finished(self, inner: asyncio.Future[Any], outer: asyncio.Future[Any]) -> None:

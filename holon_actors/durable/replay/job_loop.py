@@ -69,15 +69,6 @@ class _Watched(Coroutine[Any, Any, Any]):
     def throw(self, *error: Any) -> Any:
         return self._resume(error[0], self.work.throw, *error)
 
-    def running_frames(self) -> list[FrameType]:
-        """Return the frames of the task, which is the caller, from the innermost."""
-        frames = []
-        frame = sys._getframe(1).f_back
-        while frame is not None and frame.f_code is not _RESUME:
-            frames.append(frame)
-            frame = frame.f_back
-        return frames
-
     def _resume(self, thrown: Any, method: Callable[..., Any], *arguments: Any) -> Any:
         task: Any = asyncio.current_task(self._loop)
         if task.observer is not None:
@@ -99,14 +90,13 @@ class _Watched(Coroutine[Any, Any, Any]):
             self._loop.reject(what, _waiting_in(self.work))
         return awaited
 
+    FIRST_FRAME = _resume.__code__  # of a running task
+
     def close(self) -> None:
         self.work.close()
 
     def __await__(self) -> Generator[Any, Any, Any]:
         return self.work.__await__()
-
-
-_RESUME = _Watched._resume.__code__
 
 
 class JobLoop(asyncio.AbstractEventLoop):
@@ -120,13 +110,8 @@ class JobLoop(asyncio.AbstractEventLoop):
         self.is_unwinding = False  # the job does not continue here, so cancellations mean nothing
         self._observer: TaskObserver | None = observer
         self._ready: deque[asyncio.Handle] = deque()
-        self._tasks: dict[JobTask, None] = {}
+        self.tasks: dict[JobTask, None] = {}  # that have not finished
         self._task_count = 0
-
-    @property
-    def has_tasks(self) -> bool:
-        """True until all tasks have finished."""
-        return bool(self._tasks)
 
     def run(self, max_callbacks: int | None = None) -> bool:
         """Run callbacks until all tasks wait. Returns False if there were none."""
@@ -159,15 +144,15 @@ class JobLoop(asyncio.AbstractEventLoop):
         """Cancel all tasks and let them unwind."""
         self.is_closing = self.is_unwinding = True
         self._observer = None
-        for task in self._tasks:
+        for task in self.tasks:
             task.observer = task.parent = task.call = task.awaited = None
         for _ in range(_CANCELS_MAX):
-            for task in tuple(self._tasks):
+            for task in tuple(self.tasks):
                 task.cancel()
-            self.run(_CALLBACKS_MAX + 10 * len(self._tasks))
-        for task in self._tasks:
+            self.run(_CALLBACKS_MAX + 10 * len(self.tasks))
+        for task in self.tasks:
             silence_destruction(task)
-        self._tasks.clear()
+        self.tasks.clear()
         self._ready.clear()
 
     def reject(self, what: str, frames: Iterable[tuple[FrameType, int]]) -> NoReturn:
@@ -178,7 +163,7 @@ class JobLoop(asyncio.AbstractEventLoop):
 
     def where_stuck(self) -> str:
         """Describe the wait of a job whose tasks all wait for each other."""
-        watched: Any = next(reversed(self._tasks)).get_coro()
+        watched: Any = next(reversed(self.tasks)).get_coro()
         return f"it waits for something that no step completes{_line_of(_waiting_in(watched.work))}"
 
     # --- what asyncio needs ---
@@ -209,7 +194,7 @@ class JobLoop(asyncio.AbstractEventLoop):
         task.observer = self._observer
         if task.observer is not None:
             task.observer.task_created(task, sys._getframe(1))
-        self._tasks[task] = None
+        self.tasks[task] = None
         task.add_done_callback(self._task_finished)
         place = context.get(current_place)
         for tasks in () if place is None else place.task_sets:
@@ -218,7 +203,7 @@ class JobLoop(asyncio.AbstractEventLoop):
         return task
 
     def _task_finished(self, task: Any) -> None:
-        self._tasks.pop(task, None)
+        self.tasks.pop(task, None)
         if task.observer is not None:
             task.observer.task_finished(task)
         with suppress(RuntimeError):
@@ -262,7 +247,7 @@ _reject_other_methods()
 
 def _running_in(frame: FrameType | None) -> list[tuple[FrameType, int]]:
     frames = []
-    while frame is not None and frame.f_code is not _RESUME:
+    while frame is not None and frame.f_code is not _Watched.FIRST_FRAME:
         frames.append((frame, frame.f_lineno))
         frame = frame.f_back
     return frames[::-1]

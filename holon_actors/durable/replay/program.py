@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable
 from contextvars import Context, copy_context
 from hashlib import blake2b
@@ -112,7 +113,7 @@ class Program(Recorder):
                 return self._not_a_step(self._loop.rejected)
             if self._pause is not None:
                 return self._pause
-            if not self._loop.has_tasks:
+            if not self._loop.tasks:
                 return self.replay.decide_finish() or self._finished()
             decision = self.replay.decide()
             if isinstance(decision, Call):
@@ -233,7 +234,7 @@ class Program(Recorder):
             raise Unwind
         task = current_job_task()
         place = current_place.get()
-        future = self._loop.create_future()
+        future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
         call = Call(kind, name, digest, has_effects, place, future, subject, value, record=record)
         call.watches = tuple(watch for watch in place.watches if not watch.has_lost)
         if kind in ("step", "child"):
@@ -263,7 +264,8 @@ class Program(Recorder):
             call.is_withdrawn = True
             self.replay.forget(call)
             self.withdrawn.append(call)
-        self.code.call_finished(current_job_task(), call)
+        if call.task is not None:
+            self.code.call_finished(call.task, call)
 
     def abort(self, pause: Pause) -> NoReturn:
         """Pause the job, and unwind the calling task."""

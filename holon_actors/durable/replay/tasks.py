@@ -9,12 +9,12 @@ from sys import _getframe
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Protocol
 
-from holon_actors.durable.replay.handlers import handler_depth
+from holon_actors.durable.replay.handlers import handler_depth, running_depth
 from holon_actors.errors import ConfigError
 from holon_actors.util.asyncio_private import gathered_by
 
 if TYPE_CHECKING:
-    from holon_actors.durable.replay.calls import Call
+    from holon_actors.durable.replay.calls import Barrier, Call
 
 __all__ = ["JobTask", "TaskObserver", "current_job_task", "suspended_frames", "tasks_behind"]
 
@@ -59,7 +59,11 @@ class JobTask(asyncio.Task[Any]):
     group: asyncio.TaskGroup | None = None
     call: Call | None = None  # that it waits for
     awaited: Any = None  # the future that it waits for, or has last waited for
+    barriers: tuple[Barrier, ...] = ()  # that its next calls wait for
+    is_shielded = False  # by `asyncio.shield`
+    was_asked_to_stop = False
     cancels_received = 0
+    has_missed_cancel = False  # it has finished before a deferred one was delivered
 
     def __hash__(self) -> int:
         return self.number
@@ -95,8 +99,9 @@ class JobTask(asyncio.Task[Any]):
     def level(self) -> int:
         """Return the level at which the task runs or waits."""
         watched: Any = self.get_coro()
-        frames = watched.running_frames() if watched.is_running else suspended_frames(watched.work)
-        return self.base_level + handler_depth(frames)
+        if watched.is_running:
+            return self.base_level + running_depth(_getframe(1), watched.FIRST_FRAME)
+        return self.base_level + handler_depth(suspended_frames(watched.work))
 
     # --- asyncio's methods ---
 
