@@ -286,7 +286,9 @@ class Programs:
     def timeout(self, around):
         seconds = self.pick(_NEVER_S, 0.3, 1, 2.5)
         a = self.part(replace(around, is_timed=around.is_timed or seconds < _NEVER_S))
-        late = {FlowTimeout} if seconds < _NEVER_S else set()
+        # The timeout names a step that may not repeat, also one whose own error a race would drop.
+        late = {FlowTimeout, OutcomeUnknown} if "once" in a.text else {FlowTimeout}
+        late = late if seconds < _NEVER_S else set()
         return flows.timeout(a.flow, seconds), lambda value: a.outcomes(value) | late, a
 
     def retry(self, around):
