@@ -112,11 +112,8 @@ class StepRun:
         context.run(current_step.set, StepInfo(run.head.id, call.key.text))
         if self._step.flow.meta.requires:
             self._services.report.check_labels(self._step, run.head, self._services.registry.labels)
-        self._threads = threads = self._services.steps.thread_limit_of(self._step)
         if not (self._step.pacing or call.place.permits or self._limits()):
             self._release = self._services.steps.slots.take_free()
-        if self._release is not None and threads is not None and not threads.enter_if_free(self):
-            self._free_slot()
         if self._release is None:
             run.new_steps += 1
             self._task = self._services.tasks.spawn(self._perform(self._pass_limits), context)
@@ -237,8 +234,6 @@ class StepRun:
             self._note_needs_slot()
             run.wake()
             self._release = await self._services.steps.slots.acquire(priority)
-            if self._threads is not None:  # with its slot, or the engine would claim further jobs
-                await self._threads.enter(self, priority)
             is_durable = self._record_start()
             run.wake()
             with suppress(asyncio.CancelledError):
@@ -331,8 +326,6 @@ class StepRun:
 
     def _finish(self) -> None:
         self._free_slot()
-        if self._threads is not None:
-            self._threads.release(self)
         self._services.leases.finished_steps.add(self._step.name)
         self._run.step_finished(self)
 
