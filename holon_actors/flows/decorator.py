@@ -44,6 +44,9 @@ class FlowOptions(TypedDict, total=False):
     requires: str | Sequence[str]
     durable: bool
     global_concurrency: int | None
+    global_rate: str | None
+    key_concurrency: int | None
+    key_rate: str | None
 
 
 class TakesOne(Protocol[P, A_contra, R_co]):
@@ -134,6 +137,11 @@ def flow(fn: Any = None, **options: Any) -> Any:
             `async def` or a composition; a composition does not inherit it.
         global_concurrency: how many calls of the flow may run at once on all engines of a store.
             On an engine without a store, it limits the calls on that engine.
+        global_rate: how often the flow may start as a step of a job, on all engines of a store
+            together, such as "100/s". It has the burst of `rate_limit`, and needs a store.
+        key_concurrency: how many jobs of the flow with the same `submit(key=)` may have started and
+            not finished, on all engines together. With 1, they run in order. It needs a store.
+        key_rate: how often a job of the flow with the same key may start, such as "10/min".
 
     Raises:
         ConfigError: an option is unknown, or its value is invalid, or `durable=True` is given for

@@ -7,6 +7,7 @@ from dataclasses import dataclass, fields
 from typing import Any, Literal, get_args
 
 from holon_actors.errors import ConfigError
+from holon_actors.flows.rates import is_rate
 from holon_actors.flows.route import Route
 from holon_actors.util.wire_names import wire_named
 
@@ -46,6 +47,11 @@ class FlowMeta:
     durable: bool = False
     # How many calls may run at once on all engines of a store, or on one engine without a store.
     global_concurrency: int | None = None
+    # How often the flow may start as a step of a job, on all engines of a store together.
+    global_rate: str | None = None
+    # For its jobs with one key: how many may run, and how often one may start.
+    key_concurrency: int | None = None
+    key_rate: str | None = None
 
     def __post_init__(self) -> None:
         for fact, (fits, wanted) in _FACTS.items():
@@ -89,6 +95,10 @@ def _is_limit(value: object) -> bool:
     return value is None or (type(value) is int and value >= 1)
 
 
+def _is_rate(value: object) -> bool:
+    return value is None or is_rate(value)
+
+
 def _is_route(value: object) -> bool:
     return value is None or value is False or isinstance(value, str | Route)
 
@@ -112,4 +122,7 @@ _FACTS: dict[str, tuple[Callable[[Any], bool], str]] = {
     "requires": (_are_labels, 'a label such as "gpu", without spaces or commas, or a list of them'),
     "durable": (_is_bool, "True or False"),
     "global_concurrency": (_is_limit, "an integer of at least 1"),
+    "global_rate": (_is_rate, 'a string such as "10/s" or "3/10s"'),
+    "key_concurrency": (_is_limit, "an integer of at least 1"),
+    "key_rate": (_is_rate, 'a string such as "10/s" or "3/10s"'),
 }

@@ -46,6 +46,7 @@ class StepInfo(NamedTuple):
 
     job_id: str  # empty in a run that several jobs may share
     key: str | None  # the idempotency key of the step; None in the durable function itself
+    job_key: str | None = None
 
 
 NO_ORIGIN = Origin({})
@@ -68,6 +69,7 @@ class CallInfo:
     _caller: str | None
     _origin: Origin = field(default=NO_ORIGIN, repr=False)
     _job_id: str | None = field(default=None, repr=False)
+    _job_key: str | None = field(default=None, repr=False)
 
     @property
     def job_id(self) -> str | None:
@@ -75,6 +77,11 @@ class CallInfo:
         `batch` or `debounce` of several jobs, and under `memoize` in a durable job.
         """
         return self._job_id
+
+    @property
+    def job_key(self) -> str | None:
+        """The `key` with which the running job or its ancestor was submitted, or None."""
+        return self._job_key
 
     @property
     def caller(self) -> str:
@@ -116,7 +123,7 @@ def current_call() -> CallInfo:
     """Return what is known about the running call. It works in any stage and isolation."""
     step, origin = current_step.get(), current_origin.get()
     job_id = origin.job_id if step is None else step.job_id or None
-    return CallInfo(current_caller.get(), origin, job_id)
+    return CallInfo(current_caller.get(), origin, job_id, None if step is None else step.job_key)
 
 
 def idempotency_key() -> str:
@@ -152,7 +159,12 @@ def shared_step(steps: Sequence[StepInfo | None], *, open_ended: bool = False) -
 
     keys = " ".join((step and step.key) or _random_key() for step in steps)
     jobs = {"" if step is None or open_ended else step.job_id for step in steps}
-    return StepInfo(jobs.pop() if len(jobs) == 1 else "", sha256(keys.encode()).hexdigest()[:32])
+    job_keys = {None if step is None or open_ended else step.job_key for step in steps}
+    return StepInfo(
+        jobs.pop() if len(jobs) == 1 else "",
+        sha256(keys.encode()).hexdigest()[:32],
+        job_keys.pop() if len(job_keys) == 1 else None,
+    )
 
 
 def _random_key() -> str:

@@ -421,9 +421,9 @@ def _pack_origin(execution: Call) -> tuple[Any, ...] | None:
     return None if origin is NO_ORIGIN else tuple(origin)
 
 
-def _pack_step(execution: Call) -> tuple[str, str | None] | None:
+def _pack_step(execution: Call) -> tuple[str, str | None, str | None] | None:
     step = execution.context.get(current_step)
-    return None if step is None else (step.job_id, step.key)
+    return None if step is None else (step.job_id, step.key, step.job_key)
 
 
 def _result(flow: str, reply: WorkerReply) -> Outcome:

@@ -1,199 +1,123 @@
-"""The concurrency limits of steps: those of one engine, and those of all engines of a store."""
+"""The limits of the steps of an engine: its own slots, and those of single flows."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections import deque
+from collections.abc import Hashable
+from dataclasses import dataclass, field
 from functools import partial
-from heapq import heappop, heappush
-from typing import Any
 
-from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.claiming.global_slots import GlobalSlots, Spawn
+from holon_actors.durable.claiming.slots import Release, Slots
+from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Limit, Permit
-from holon_actors.durable.rows import keys, pack, unpack
-from holon_actors.storage.store import ABSENT, Row, Write
+from holon_actors.durable.rows import Head
 
-__all__ = ["Limits", "Release", "Slots"]
+__all__ = ["PATIENCE_S", "Limits"]
 
-Release = Callable[[], None]
-Spawn = Callable[[Coroutine[Any, Any, None]], object]
-
-_STARVED_S = 1.0  # without a slot, after which an engine asks the others to leave it one
+PATIENCE_S = 1.0  # for which a job waits for a limit in memory
+_RECENT_MAX = 256
 
 
-class Slots:
-    """A semaphore whose waiters go by priority, and then by arrival."""
-
-    def __init__(self, size: int) -> None:
-        self._free = size
-        self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
-        self._arrivals = 0
-
-    def take_free(self) -> Release | None:
-        """Take a slot if one is free, and return the function that frees it."""
-        if not self._free:
-            return None
-        self._free -= 1
-        return self._release
-
-    async def acquire(self, priority: int) -> Release:
-        """Wait for a slot, and return the function that frees it."""
-        if (release := self.take_free()) is not None:
-            return release
-        future = asyncio.get_running_loop().create_future()
-        self._arrivals += 1
-        heappush(self._waiting, (-priority, self._arrivals, future))
-        try:
-            await future
-        except asyncio.CancelledError:
-            if not future.cancelled():
-                self._release()
-            raise
-        return self._release
-
-    def _release(self) -> None:
-        while self._waiting:
-            future = heappop(self._waiting)[2]
-            if not future.done():
-                future.set_result(None)
-                return
-        self._free += 1
-
-
-class _GlobalSlots:
-    """The slots of one step name. Each is a row with the engine that holds it, and is free if that
-    engine has no lease. Rows are never deleted, so that a late duplicate of a write has no effect.
-    """
-
-    def __init__(
-        self, connection: StoreConnection, engine: str, limit: Limit, spawn: Spawn
-    ) -> None:
-        self._connection = connection
-        self._engine = engine
-        self._spawn = spawn
-        self._prefix = keys.slots(limit.key)
-        self._keys = [self._prefix + keys.number(at) for at in range(1, limit.size + 1)]
-        self._turn_key = self._prefix + keys.number(0)  # the engine that has waited for too long
-        self._held: set[bytes] = set()
-        self._waiting: list[tuple[int, int, asyncio.Future[Release]]] = []
-        self._arrivals = 0
-        self._is_serving = False
-        self._was_freed = asyncio.Event()
-
-    async def acquire(self, priority: int) -> Release:
-        future: asyncio.Future[Release] = self._connection.loop.create_future()
-        self._arrivals += 1
-        heappush(self._waiting, (-priority, self._arrivals, future))
-        if not self._is_serving:
-            self._is_serving = True
-            self._spawn(self._serve())
-        try:
-            return await future
-        except asyncio.CancelledError:
-            if future.done() and not future.cancelled():
-                future.result()()
-            raise
-
-    def _next_waiting(self) -> asyncio.Future[Release] | None:
-        while self._waiting and self._waiting[0][2].done():
-            heappop(self._waiting)
-        return self._waiting[0][2] if self._waiting else None
-
-    async def _serve(self) -> None:
-        connection = self._connection
-        served_at = connection.local_time()
-        try:
-            while self._next_waiting() is not None:
-                self._was_freed.clear()
-                is_starved = connection.local_time() - served_at > _STARVED_S
-                if await self._take_free(is_starved) or self._held:
-                    served_at = connection.local_time()
-                timer = connection.loop.call_later(POLL_S, self._was_freed.set)
-                if self._next_waiting() is not None:
-                    await self._was_freed.wait()
-                timer.cancel()
-        finally:
-            self._is_serving = False
-
-    async def _take_free(self, is_starved: bool) -> bool:
-        connection = self._connection
-        own = self._engine
-        snapshot = await connection.read(
-            [keys.under(self._prefix), keys.under(keys.LEASES)], retry_config_errors=True
-        )
-        rows = {row.key: row for row in snapshot.rows[0]}
-        alive = {r.key for r in snapshot.rows[1]}
-        if keys.lease(own) not in alive:
-            return False  # others would take its slots
-        turn = rows.get(self._turn_key)
-        engine, until = unpack(turn.value) if turn else (None, 0.0)
-        next_engine = engine if until > snapshot.now else None
-        if next_engine not in (None, own):
-            return False
-
-        def is_free(key: bytes) -> bool:
-            holder = unpack(rows[key].value)[0] if key in rows else None
-            is_taken = holder not in (None, own) and keys.lease(holder or "") in alive
-            return not is_taken and key not in self._held
-
-        free = [key for key in self._keys if is_free(key)][: len(self._waiting)]
-        writes = [self._write(key, rows.get(key), own) for key in free]
-        applied = await asyncio.gather(
-            *(connection.write(write, retry_config_errors=True) for write in writes)
-        )
-        for write in (write for write, is_own in zip(writes, applied, strict=True) if is_own):
-            self._hand_over(write)
-        if (next_engine is not None) if any(applied) else (is_starved and next_engine is None):
-            until = 0.0 if any(applied) else snapshot.now + 2 * _STARVED_S
-            await connection.write(
-                self._write(self._turn_key, turn, own, until), retry_config_errors=True
-            )
-        return any(applied)
-
-    def _write(self, key: bytes, row: Row | None, *values: object) -> Write:
-        return Write(
-            key, row.stamp if row else ABSENT, self._connection.new_row_version(), pack(*values)
-        )
-
-    def _hand_over(self, taken: Write) -> None:
-        self._held.add(taken.key)
-        if (future := self._next_waiting()) is None:
-            self._release(taken)
-        else:
-            future.set_result(partial(self._release, taken))
-
-    def _release(self, taken: Write) -> None:
-        def freed(_: object) -> None:
-            self._held.discard(taken.key)
-            self._was_freed.set()
-
-        write = Write(taken.key, taken.stamp, self._connection.new_row_version(), pack(None))
-        self._connection.write(write, retry_config_errors=True).add_done_callback(freed)
+@dataclass(slots=True)
+class _Usage:
+    slots: Slots | GlobalSlots
+    waiting: int = 0
+    waiting_since: float = 0.0  # without a break
+    grants: deque[float] = field(default_factory=partial(deque, maxlen=_RECENT_MAX))  # their times
 
 
 class Limits:
-    """The slots of all limits of an engine."""
+    """The slots of all limits. `of_engine` is that of the engine's `max_concurrency`.
 
-    def __init__(self, connection: StoreConnection, engine: str, spawn: Spawn) -> None:
+    A slot can be reserved for a job that is claimed to use it. The job's next step takes it.
+    """
+
+    def __init__(
+        self, connection: StoreConnection, engine: str, spawn: Spawn, max_concurrency: int
+    ) -> None:
+        self.of_engine = Limit("engine", max_concurrency, "")
+        self.by_name: dict[str, Limit] = {}  # those that a step has used
         self._connection = connection
         self._engine = engine
         self._spawn = spawn
-        self._slots: dict[Limit, Slots | _GlobalSlots] = {}
+        self._own_slots = Slots(max_concurrency)
+        self._usage = {self.of_engine: _Usage(self._own_slots)}
+        self._reserved: dict[str, tuple[Limit, Release]] = {}  # by job
 
-    async def hold(self, permit: Permit, priority: int) -> None:
+    # --- for steps ---
+
+    def take_free_slot(self, job: Head) -> Release | None:
+        """Take a slot of the engine if one is free, and return the function that frees it."""
+        if self._reserved and (release := self._take_reserved(job, self.of_engine)):
+            return release
+        return self._own_slots.take_free()
+
+    async def take_slot(self, job: Head) -> Release:
+        """Wait for a slot of the engine."""
+        return self.take_free_slot(job) or await self._own_slots.acquire(job.priority, job.queue)
+
+    async def hold(self, permit: Permit, job: Head, priority: int) -> None:
         """Return when a permit holds a slot."""
+        limit = self.by_name[permit.limit.name] = permit.limit
         permit.lock = permit.lock or asyncio.Lock()
         async with permit.lock:
             if permit.release is None:
-                permit.release = await self._slots_of(permit.limit).acquire(priority)
+                reserved = self._take_reserved(job, limit)
+                permit.release = reserved or await self.acquire(limit, priority, job.queue)
                 if permit.is_finished:
                     permit.free_slot()
 
-    def _slots_of(self, limit: Limit) -> Slots | _GlobalSlots:
-        if limit not in self._slots:
-            self._slots[limit] = (
-                _GlobalSlots(self._connection, self._engine, limit, self._spawn)
+    async def acquire(self, limit: Limit, priority: int, queue: Hashable) -> Release:
+        """Wait for a slot of any limit."""
+        usage = self._usage_of(limit)
+        if not usage.waiting:
+            usage.waiting_since = self._connection.local_time()
+        usage.waiting += 1
+        try:
+            release = await usage.slots.acquire(priority, queue)
+        finally:
+            usage.waiting -= 1
+        usage.grants.append(self._connection.local_time())
+        return release
+
+    def _usage_of(self, limit: Limit) -> _Usage:
+        if limit not in self._usage:
+            self._usage[limit] = _Usage(
+                GlobalSlots(self._connection, self._engine, limit, self._spawn)
                 if limit.is_global
                 else Slots(limit.size)
             )
-        return self._slots[limit]
+        return self._usage[limit]
+
+    # --- for claiming ---
+
+    def spare_turns(self, limit: Limit) -> int:
+        """Return how many more steps could wait for a limit, and expect a slot within
+        `PATIENCE_S`. It is negative if too many wait.
+        """
+        usage = self._usage_of(limit)
+        since = self._connection.local_time() - PATIENCE_S
+        while usage.grants and usage.grants[0] < since:
+            usage.grants.popleft()
+        return len(usage.grants) - usage.waiting
+
+    def is_slow(self, limit: Limit) -> bool:
+        """Return whether a step that starts to wait for a limit is going to wait for long."""
+        waited_s = self._connection.local_time() - self._usage_of(limit).waiting_since
+        return waited_s >= PATIENCE_S and self.spare_turns(limit) < 0
+
+    def reserve(self, job_id: str, limit: Limit, release: Release) -> None:
+        """Keep a slot for the next step of a job."""
+        self.free_reserved(job_id)
+        self._reserved[job_id] = limit, release
+
+    def free_reserved(self, job_id: str) -> None:
+        """Free the slot of a job that has turned out not to need it now."""
+        if self._reserved and (reserved := self._reserved.pop(job_id, None)) is not None:
+            reserved[1]()
+
+    def _take_reserved(self, job: Head, limit: Limit) -> Release | None:
+        reserved = self._reserved.get(job.id)
+        return self._reserved.pop(job.id)[1] if reserved and reserved[0] == limit else None

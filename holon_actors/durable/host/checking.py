@@ -112,7 +112,7 @@ class _DryRun:
         context = call.context.copy()
         step = call.subject
         context.run(active_probe.set, None)
-        context.run(current_step.set, StepInfo(self._head.id, call.key.text))
+        context.run(current_step.set, StepInfo(self._head.id, call.key.text, self._head.key))
         execution = context.run(submit_valid, self._engine, step.flow, call.value, step.isolation)
         return values.dump(await execution)
 

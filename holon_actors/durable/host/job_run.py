@@ -14,6 +14,7 @@ from typing import Any, Literal, Protocol
 from holon_actors.durable.client import NewJob, read_records
 from holon_actors.durable.host.final_states import finish_job, pause_job
 from holon_actors.durable.host.journal import Journal
+from holon_actors.durable.host.limit_waits import RECORDS_TO_REPLAY, LimitWait
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
@@ -76,6 +77,8 @@ class JobRun:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due: float | None = None
         self._waiting_since: float | None = None
+        self._limit_wait: LimitWait | None = None  # while all its steps wait for limits
+        self._held_by: str | None = None  # the limit for which it is released
         self._finished: Finished | None = None  # the job still waits for what it has cancelled
         self._is_released = False  # the engine shuts down, or needs the memory
         # Why the code was closed, and whether the last write has been made.
@@ -235,6 +238,7 @@ class JobRun:
             if handle is not None:
                 handle.cancel()
         self._free_permits()
+        self._watch_limits(is_blocked=False)
         self._runner.remove(self)
 
     def _written(self, has_sent_message: bool) -> None:
@@ -389,6 +393,26 @@ class JobRun:
         load = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
         self._services.capacity.note_use(head, load, is_blocked=is_blocked)
         self._runner.note_waiting(self, is_waiting=is_waiting)
+        if is_blocked or self._limit_wait is not None:
+            self._watch_limits(is_blocked=is_blocked)
+        if not (self._is_unread or self.new_steps or self._reading or is_blocked):
+            self._services.steps.limits.free_reserved(head.id)
+
+    def _watch_limits(self, *, is_blocked: bool) -> None:
+        """Give the job back if it has nothing to do but to wait for one limit."""
+        if not is_blocked or self._is_released:
+            if self._limit_wait is not None:
+                self._limit_wait.close()
+            self._limit_wait = None
+            return
+        self._limit_wait = self._limit_wait or LimitWait(self._services, self.wake)
+        has_permit = any(permit.release for permit in self.permits)
+        if not has_permit and len(self.journal.replay.records) <= RECORDS_TO_REPLAY:
+            self._held_by = self._limit_wait.check(self.operations.steps.values())
+        if self._held_by is not None:
+            self.release()
+        elif self._limit_wait.is_over:  # it has reserved a slot of a limit that comes later
+            self._services.steps.limits.free_reserved(self.head.id)
 
     def _has_waited_enough(self, due: float | None, now: float) -> bool:
         assert self._waiting_since is not None
@@ -502,7 +526,10 @@ class JobRun:
             # The next owner learns the flows of unregistered children by a replay.
             peers = self._services.leases.peers
             has_work |= not all(map(peers.has, waits.flows_of_children))
-        if self.head.status != "waiting" or is_behind or has_work or waits.peek() is not None:
+        is_held = not (is_behind or waits.needs_read or waits.peek() or operations.results)
+        if self._held_by is not None and is_held:
+            self.journal.rows.hold(self._held_by, waits.due, now)
+        elif self.head.status != "waiting" or is_behind or has_work or waits.peek() is not None:
             self.journal.rows.enqueue(now)
         else:
             self.journal.rows.evict(waits.due)

@@ -244,6 +244,7 @@ class JobRunner:
         del self.runs[run.head.id]
         self._waiting.pop(run, None)
         self.capacity.note_use(run.head, 0)
+        self._services.steps.limits.free_reserved(run.head.id)
         if not self.runs:
             self._is_empty.set()
 

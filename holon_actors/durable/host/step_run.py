@@ -39,13 +39,13 @@ T = TypeVar("T")
 _CRASHES_TO_ISOLATE = 2
 # Steps that were in flight during several crashes run one at a time, so that the next crash is
 # blamed on one of them only.
-_CRASHED_STEPS = Limit("crashed steps", 1)
+_CRASHED_STEPS = Limit("crashed steps", 1, "steps that were in flight during crashes")
 # By the number of crashes: how long such a step lets those with fewer go first. Its last attempt
 # also waits until the engine has lasted for a while, as the crashes may have another cause.
 _DELAYS_AFTER_CRASHES_S = {3: 0.25, 4: 1.5}
 # For steps in worker processes that have no limit of their own: a process for each slot of the
 # engine would be too many.
-_PROCESSES = Limit("processes", max(4, os.cpu_count() or 1))
+_PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
 
 
 class _Interrupted(BaseException):
@@ -94,6 +94,7 @@ class StepRun:
     def __init__(self, run: RunningJob, services: JobServices, call: Call) -> None:
         self.call = call
         self.has_started = False  # its start is recorded
+        self.awaited_limit: Limit | None = None  # apart from the slots of the engine
         self._run = run
         self._services = services
         self._step: Step = call.subject
@@ -109,11 +110,11 @@ class StepRun:
         assert call.context is not None
         self._context = context = call.context.copy()
         context.run(active_probe.set, None)
-        context.run(current_step.set, StepInfo(run.head.id, call.key.text))
+        context.run(current_step.set, StepInfo(run.head.id, call.key.text, run.head.key))
         if self._step.flow.meta.requires:
             self._services.report.check_labels(self._step, run.head, self._services.registry.labels)
         if not (self._step.pacing or call.place.permits or self._limits()):
-            self._release = self._services.steps.slots.take_free()
+            self._release = self._services.steps.limits.take_free_slot(run.head)
         if self._release is None:
             run.new_steps += 1
             self._task = self._services.tasks.spawn(self._perform(self._pass_limits), context)
@@ -169,7 +170,7 @@ class StepRun:
 
     async def _take_slot_again(self) -> None:
         run = self._run
-        release = await self._services.steps.slots.acquire(run.head.priority)
+        release = await self._services.steps.limits.take_slot(run.head)
         if self._waits or self._release or not run.is_running(self):
             release()
         else:
@@ -228,12 +229,15 @@ class StepRun:
                 if permit in shared:
                     run.permits[permit] = None
                 has_crashed = permit.limit is _CRASHED_STEPS
+                self.awaited_limit = permit.limit
+                run.wake()
                 await self._services.steps.limits.hold(
-                    permit, -self._crashes if has_crashed else priority
+                    permit, run.head, -self._crashes if has_crashed else priority
                 )
+            self.awaited_limit = None
             self._note_needs_slot()
             run.wake()
-            self._release = await self._services.steps.slots.acquire(priority)
+            self._release = await self._services.steps.limits.take_slot(run.head)
             is_durable = self._record_start()
             run.wake()
             with suppress(asyncio.CancelledError):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.durable.claiming import Limits, Slots
+from holon_actors.durable.claiming import Limits
 from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Step
 from holon_actors.runtime import Engine
@@ -23,8 +23,7 @@ class StepSlots:
         max_concurrency: int,
     ) -> None:
         self.engine = engine
-        self.slots = Slots(max_concurrency)
-        self.limits = Limits(connection, engine_id, tasks.spawn)
+        self.limits = Limits(connection, engine_id, tasks.spawn, max_concurrency)
 
     def is_in_process(self, step: Step) -> bool:
         """Return whether a step runs in a worker process."""

@@ -34,6 +34,7 @@ class Limit(NamedTuple):
 
     key: Any
     size: int
+    name: str  # the same on all engines; jobs wait under it in the store
     is_global: bool = False
 
 

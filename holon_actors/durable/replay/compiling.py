@@ -21,7 +21,7 @@ from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.wiring import located
 
-__all__ = ["compiled", "mark_as_message", "step_name"]
+__all__ = ["compiled", "mark_as_message", "reject_key_limits", "step_name"]
 
 _MESSAGE = "_is_message"
 _PACING = ("rate_limit", "throttle")
@@ -39,8 +39,27 @@ def compiled(flow: Flow[Any, Any]) -> AsyncCall:
     """Return a callable that applies a flow within a job. Raises `ConfigError` for a generator."""
     found: AsyncCall | None = flow.__dict__.get("_durable")
     if found is None:
+        _check_parts(flow)
         found = flow.__dict__["_durable"] = _compile(flow, _Inherited())
     return found
+
+
+def reject_key_limits(flow: Flow[Any, Any]) -> None:
+    """Raise `ConfigError` if a flow that is used as a step has limits that only a job can have."""
+    meta = flow.meta
+    if meta.key_concurrency is not None or meta.key_rate is not None:
+        option = "key_rate" if meta.key_concurrency is None else "key_concurrency"
+        raise ConfigError(
+            f"flow {meta.name!r} has {option}, which limits its jobs, but is used as a step: give"
+            " the option to the job's own flow, or call this one through flows.child"
+        )
+
+
+def _check_parts(flow: Flow[Any, Any]) -> None:
+    for part in flow.body.parts:
+        if not isinstance(flow.body, ChildBody):
+            reject_key_limits(part.flow)
+        _check_parts(part.flow)
 
 
 def step_name(flow: Flow[Any, Any]) -> str:
@@ -92,9 +111,9 @@ def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherit
 
 def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
     if (limit := flow.settings.limit) is not None:
-        yield Limit(limit.token, limit.most)
+        yield Limit(limit.token, limit.most, f"max_concurrency of {step_name(flow)}")
     if (size := flow.meta.global_concurrency) is not None:
-        yield Limit(step_name(flow), size, is_global=True)
+        yield Limit(step_name(flow), size, f"global_concurrency of {step_name(flow)}", True)
 
 
 def _limited(call: AsyncCall, limits: tuple[Limit, ...]) -> AsyncCall:

@@ -12,7 +12,7 @@ from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import input_digest, load_error, values
 from holon_actors.durable.replay.calls import Call, Key, Permit, Place, current_place
-from holon_actors.durable.replay.compiling import compiled
+from holon_actors.durable.replay.compiling import compiled, reject_key_limits
 from holon_actors.durable.replay.failures import Causes, Failures
 from holon_actors.durable.replay.job_code import JobCode
 from holon_actors.durable.replay.job_loop import Unwind
@@ -94,10 +94,10 @@ class Program(Recorder):
         self.input = value
         current_caller.set(head.caller)
         current_trace.set((given.trace and TraceContext.parse(*given.trace)) or None)
-        current_step.set(StepInfo(head.id, None))
+        current_step.set(StepInfo(head.id, None, head.key))
         current_place.set(Place(self, head.nonce.hex()))
         active_probe.set(self)
-        return await self._call(flow, value)
+        return await self._call(flow, value, is_job=True)
 
     # --- for the owner ---
 
@@ -204,8 +204,10 @@ class Program(Recorder):
         is_one_input = flow._direct is None and len(arguments.args) == 1 and not arguments.kwargs
         return await self._call(flow, arguments.args[0] if is_one_input else arguments)
 
-    async def _call(self, flow: Flow[Any, Any], value: Any) -> Any:
+    async def _call(self, flow: Flow[Any, Any], value: Any, *, is_job: bool = False) -> Any:
         try:
+            if not is_job:
+                reject_key_limits(flow)
             return await compiled(flow)(value)
         except Exception as error:
             note_path(error, flow)

@@ -186,6 +186,10 @@ class JobRows:
         head.status = "waiting" if head.status == "waiting" else "queued"
         self._forget_stop()
 
+    def hold(self, limit: str, wake_at: float | None, now: float) -> None:
+        """Release the job until an engine has a slot of a limit for it, or until a time."""
+        self.enqueue(now)
+
     def evict(self, wake_at: float | None) -> None:
         """Release the waiting job, until a time or until a message arrives."""
         self.head.status = "waiting"

@@ -114,7 +114,14 @@ class Head(Layout):
     failed_seqs: list[int] | None = None
     replaced_seqs: list[int] | None = None
     last_owner: str | None = None  # of a terminated job; it may still have the job in memory
+    held_by: str | None = None  # the name of the limit that it waits for in the store
+    key: str | None = None
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
+
+    @property
+    def queue(self) -> tuple[str, str] | None:
+        """What the job shares its turns with: those of its flow and key, or all without a key."""
+        return None if self.key is None else (self.flow, self.key)
 
     @property
     def tree(self) -> bytes:

@@ -7,25 +7,21 @@ with `store=`.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
-from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import CallArguments, bind_input, read_parameters
+from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.running import current_caller, current_step, shared_step
-from holon_actors.typed_values.units import parse_duration
 
 if TYPE_CHECKING:
     from holon_actors.flows._shared import PerLoop
-
-_RATE = re.compile(r"\s*(\d+)\s*/\s*(\S.*?)\s*")
 
 
 class ResultStore(Protocol):
@@ -157,23 +153,13 @@ def rate_limit(f: Callable[..., Any], rate: str, store: TurnStore | None = None)
         ConfigError: `rate` is not a string of this form.
         NotAFlow: `f` is not callable.
     """
-    count, seconds = _parsed(rate)
-    distance_s = seconds / count
+    parsed = parse_rate(rate)
     made = to_flow(f)
     name = "" if store is None else _name_in_store(made)
-    return build(RateLimitBody(made, rate, distance_s, seconds - distance_s, store, name))
+    return build(RateLimitBody(made, rate, parsed.distance_s, parsed.burst_s, store, name))
 
 
 def _name_in_store(made: Flow[Any, Any]) -> str:
     from holon_actors.flows._shared_name import shared_name  # noqa: PLC0415  # loads hashlib
 
     return shared_name(made)
-
-
-def _parsed(rate: str) -> tuple[int, float]:
-    """Return a number of starts, and the seconds in which so many are allowed."""
-    found = _RATE.fullmatch(str(rate))
-    if found is None or not int(found[1]):
-        raise ConfigError(f'rate_limit({rate!r}): expected a string such as "10/s" or "3/10s"')
-    unit = found[2] if found[2][0].isdigit() else f"1{found[2]}"
-    return int(found[1]), parse_duration(unit, "rate_limit")
