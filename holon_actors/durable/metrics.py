@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
+from holon_actors.durable.client import measure_queue
 from holon_actors.durable.connection import Idle, PeriodicTask
 from holon_actors.durable.rows import entity_layouts, keys, unpack
 from holon_actors.jobs import FINISHED, STATUSES
@@ -34,10 +35,18 @@ JOBS = Metric(
     ("flow", "status"),
     largest=True,
 )
+QUEUE_LENGTH = Metric(
+    "holon_durable_queue_length",
+    "gauge",
+    "Jobs that are due, and wait for an engine or a limit. All engines report the same.",
+    ("flow",),
+    largest=True,
+)
 OLDEST_DUE = Metric(
     "holon_durable_oldest_due_seconds",
     "gauge",
-    "How long the oldest job that is due has waited for an engine. All engines report the same.",
+    "How long the oldest job that is due has waited for an engine or a limit. All engines report"
+    " the same.",
     ("flow",),
     largest=True,
 )
@@ -99,6 +108,7 @@ DEAD_LETTERS = Metric(
 
 METRICS = (
     JOBS,
+    QUEUE_LENGTH,
     OLDEST_DUE,
     FINISHED_JOBS,
     PAUSED,
@@ -124,6 +134,7 @@ class EngineMetrics:
         self._commits = [0] * (len(BOUNDS_S) + 1)
         self._commit_s = 0.0
         self._counts: dict[tuple[str, str], int] = {}
+        self._lengths: dict[str, float] = {}
         self._ages: dict[str, float] = {}
         self._read_at: float | None = None  # None while there are no scrapes
         self._refresher = PeriodicTask("metrics", self._refresh)
@@ -157,6 +168,7 @@ class EngineMetrics:
             for labels, number in pairs.items():
                 readings.add(metric, number, *labels)
         for metric, singles in (
+            (QUEUE_LENGTH, self._lengths),
             (OLDEST_DUE, self._ages),
             (INVALID_EVENTS, {**dict.fromkeys(names, 0), **report.invalid_events}),
             (MISSED, report.missed),
@@ -185,11 +197,20 @@ class EngineMetrics:
         if self._read_at is None or started - self._read_at > _UNREAD_S:
             self._read_at = None
             self._counts = {}
+            self._lengths = {}
             self._ages = {}
             self._dead_letters = None
             return Idle(_UNREAD_S)
         self._counts = await self._count()
-        self._ages = await self._find_ages()
+        ages = await self._find_ages()
+        lengths = dict.fromkeys(ages, 0.0)
+        for flow in sorted(
+            {flow for flow, status in self._counts if status in ("queued", "waiting")}
+        ):
+            lengths[flow], held_s = await measure_queue(self._connection, flow)
+            ages[flow] = max(ages.get(flow, 0.0), held_s)
+        self._lengths = lengths
+        self._ages = ages
         if self._entities.host is not None:
             letters = keys.under(entity_layouts.DEAD_LETTERS, FINISHED_COUNTED)
             snapshot = await self._connection.read([], [letters], retry_config_errors=True)

@@ -10,7 +10,7 @@ from typing import Any
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
-from holon_actors.durable.client import JobStore, read_schedules, with_paused_children
+from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
 from holon_actors.durable.codec import error_traceback
 from holon_actors.durable.entities import Hosts
 from holon_actors.durable.rows import (
@@ -138,6 +138,7 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
         "traceback": "".join(error_traceback(each.data) for each in failures if each.is_error),
         "step_seq": head.step_seq,
         "why_queued": peers.why_queued(head) if is_queued else "",
+        "why_held": await why_held(jobs.connection, head),
         "engine": head.owner,
         "is_engine_gone": head.owner not in (None, *(lease.engine for lease in peers.leases)),
         "parent": head.parent and head.parent[0],
@@ -145,7 +146,16 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
     }
     if cancel and head.status not in FINISHED:
         found["stopping"] = head.stopping or "cancelled"
-    copied = ("version", "priority", "caller", "wake_at", "deadline", "expires_at", "paused_child")
+    copied = (
+        "key",
+        "version",
+        "priority",
+        "caller",
+        "wake_at",
+        "deadline",
+        "expires_at",
+        "paused_child",
+    )
     return found | {name: getattr(head, name) for name in copied}
 
 

@@ -1,11 +1,13 @@
 """Decides which jobs an engine owns: its lease, takeovers, timers, the next jobs, and limits."""
 
 from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.held_jobs import HeldJobs
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits
 from holon_actors.durable.claiming.next_jobs import NextJobs
 from holon_actors.durable.claiming.owned_jobs import Claim
 from holon_actors.durable.claiming.polling import Poller
+from holon_actors.durable.claiming.reservations import Reservations
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.stopping_jobs import StoppingJobs
 from holon_actors.durable.claiming.takeover import Takeover
@@ -16,11 +18,13 @@ __all__ = [
     "PATIENCE_S",
     "Capacity",
     "Claim",
+    "HeldJobs",
     "Leases",
     "Limits",
     "NextJobs",
     "Poller",
     "Release",
+    "Reservations",
     "StoppingJobs",
     "Takeover",
     "Timers",

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 
 from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.plan import slots_due
 from holon_actors.durable.rows import Head
 
 __all__ = ["Capacity"]
@@ -24,6 +25,7 @@ class Capacity:
         self._on_free = on_free
         self._used = 0
         self._used_by_job: dict[str, int] = {}
+        self.load: dict[tuple[int, Hashable], int] = {}  # see `plan.Load`
         self._blocked: set[str] = set()  # jobs whose steps wait for limits of their own
         self._blocked_by_flow: Counter[str] = Counter()
         self._stopping: set[str] = set()  # they count apart, so that other jobs run meanwhile
@@ -43,6 +45,14 @@ class Capacity:
         """True if the engine loads further jobs to stop them, for which it needs no free slot."""
         return self.takes_jobs and len(self._stopping) < _STOPPING_MAX
 
+    def slots_for_held_jobs(self, priority: int) -> int:
+        """Return how many jobs that have waited for a limit the engine takes back. They were
+        claimed before those in the queue, so a full engine takes one too.
+        """
+        if self.free_slots >= 0:
+            return max(self.free_slots, 1)
+        return slots_due(self.load, priority, "held", self._max_concurrency)
+
     def is_blocked(self, flow: str) -> bool:
         """Return whether enough jobs of a flow wait for limits already."""
         return self._blocked_by_flow[flow] >= self._max_concurrency
@@ -57,7 +67,11 @@ class Capacity:
             (self._stopping.add if slots else self._stopping.discard)(job.id)
             slots = 0
         freed = self._used_by_job.pop(job.id, 0) - slots
-        self._used -= freed
+        if freed:
+            self._used -= freed
+            rank = job.priority, job.queue
+            if used := self.load.pop(rank, 0) - freed:
+                self.load[rank] = used
         if slots:
             self._used_by_job[job.id] = slots
         was_blocked = job.id in self._blocked

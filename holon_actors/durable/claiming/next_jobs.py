@@ -1,46 +1,72 @@
-"""Claims the queued jobs that an engine runs next, by priority and then by age."""
+"""Claims the jobs that an engine runs next: reads their sources, and carries out a `Plan`."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.held_jobs import HeldJobs
+from holon_actors.durable.claiming.keyed_jobs import KeyedJobs
+from holon_actors.durable.claiming.lanes import Lanes
 from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.limits import Limits
 from holon_actors.durable.claiming.owned_jobs import Claim, OwnedJobs
+from holon_actors.durable.claiming.plan import Source, plan_claims
+from holon_actors.durable.claiming.ready_jobs import Chosen, ReadyJob, ReadyJobs
+from holon_actors.durable.claiming.reservations import Reservation, Reservations
+from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.client import Unreadable
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import keys, unpack
+from holon_actors.durable.rows import Turn, keys
 from holon_actors.storage.store import Range, Row
 
 __all__ = ["NextJobs", "QueueRead"]
 
 _CLAIMS = 256  # in one poll
+_LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
 
 
 class QueueRead(NamedTuple):
-    """What one poll reads of the queue: the first `limit` rows of each flow."""
+    """What one poll reads: the first `limit` rows of each flow's queue, notices and lanes."""
 
     flows: list[str]
     limit: int
+    notices: list[Range]
+    lanes: list[Range]
 
     @property
     def ranges(self) -> list[Range]:
-        """A range for each flow."""
-        return [keys.under(keys.queue(flow), self.limit) for flow in self.flows]
+        """All its ranges."""
+        queues = [keys.under(keys.queue(flow), self.limit) for flow in self.flows]
+        return [*queues, *self.notices, *self.lanes]
+
+
+class _Offers(NamedTuple):
+    """The jobs that a poll has found."""
+
+    ready: dict[Source, list[ReadyJob]]
+    turns: dict[Source, Turn]
+    turn_rows: Mapping[Turn, Sequence[Row]]
+    held: dict[bytes, list[Row]]  # by lane
 
 
 class NextJobs:
-    """Passes the next jobs to `claim`, while the engine has free slots."""
+    """Passes the next jobs to `claim`: those that find a free slot, or a reserved one."""
 
     def __init__(
         self,
+        *,
         connection: StoreConnection,
         registry: Registry,
         leases: Leases,
         capacity: Capacity,
+        limits: Limits,
+        reservations: Reservations,
+        held_jobs: HeldJobs,
         owned: OwnedJobs,
         unreadable: Unreadable,
         claim: Claim,
@@ -49,61 +75,146 @@ class NextJobs:
         self._registry = registry
         self._leases = leases
         self._capacity = capacity
+        self._engine_limit = limits.of_engine
+        self._reservations = reservations
+        self._held_jobs = held_jobs
         self._owned = owned
         self._unreadable = unreadable
-        self._claim = claim
+        self._lanes = Lanes()
+        self._keyed_jobs = KeyedJobs(connection, registry, leases)
+        self._ready_jobs = ReadyJobs(connection, capacity, limits, unreadable, claim)
+        self._served_at = 0.0  # the jobs without a key
 
     def plan_read(self) -> QueueRead:
         """Return what the next poll reads."""
-        flows = [] if self._capacity.is_draining else self._registry.names(self._leases.peers)
-        limit = min(max(self._capacity.free_slots, 1), _CLAIMS)
-        return QueueRead(flows, limit + len(self._unreadable.keys))
-
-    async def claim_next(self, read: QueueRead, rows_by_flow: Sequence[Sequence[Row]]) -> bool:
-        """Claim jobs among the rows of a read. Returns whether to poll again at once."""
-        capacity = self._capacity
-        ready, is_cut_off = await self._in_order(read, rows_by_flow)
-        for job_id in ready:
-            if job_id in self._owned:  # and in the queue: it may have been taken over
-                self._owned[job_id].confirm_ownership()
-        unowned = [job_id for job_id in ready if job_id not in self._owned]
-        chosen = [keys.head(job_id) for job_id in unowned[: max(capacity.free_slots, 0)]]
-        capacity.has_backlog = is_cut_off or len(ready) > len(chosen)
-        claims = []
-        for row in await self._connection.get(chosen, retry_config_errors=True):
-            job = self._unreadable.job_of(row)
-            if job is None or job.head.ready_at is None or capacity.free_slots <= 0:
-                continue
-            if not job.head.stopping or capacity.takes_stopping_jobs:
-                claims.append(self._claim(job))
-        # Or the next poll would find these jobs again.
-        await asyncio.gather(*(each for each in claims if each is not None))
-        return (
-            bool(chosen)
-            and capacity.takes_stopping_jobs
-            and capacity.has_backlog
-            and capacity.free_slots > 0
+        if self._capacity.is_draining:
+            return QueueRead([], 0, [], [])
+        reserved = self._reservations.count(self._engine_limit)
+        limit = min(max(self._capacity.free_slots, 1) + 2 * reserved, _CLAIMS)
+        return QueueRead(
+            self._registry.names(self._leases.peers),
+            limit + len(self._unreadable.keys),
+            self._keyed_jobs.ranges(),
+            self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
         )
 
-    async def _in_order(
+    async def claim_next(self, read: QueueRead, rows: Sequence[Sequence[Row]]) -> bool:
+        """Claim jobs among the rows of a read. Returns whether to poll again at once."""
+        capacity = self._capacity
+        offers = _Offers({}, {}, {}, {})
+        has_more = is_cut_off = False
+        if read.notices:
+            offers, is_cut_off, has_more = await self._offers_in(read, rows)
+        granted = self._reservations.take_granted()
+        try:
+            chosen, is_left = await self._choose(offers, granted)
+        finally:
+            for release in (release for slots in granted.values() for release in slots):
+                release()
+        capacity.has_backlog = is_cut_off or is_left
+        await self._ready_jobs.claim_all(chosen)
+        may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
+        is_fruitful = bool(offers.turns or (chosen and (capacity.has_backlog or offers.held)))
+        return has_more or (may_go_on and is_fruitful)
+
+    # --- choosing ---
+
+    async def _choose(
+        self, offers: _Offers, granted: dict[Reservation, list[Release]]
+    ) -> tuple[list[Chosen], bool]:
+        """Return the jobs to claim, and whether others may be left. It takes slots out of
+        `granted`, and waits for further ones.
+        """
+        capacity = self._capacity
+        if not capacity.takes_jobs:
+            self._reservations.set_wanted({})
+            return [], bool(offers.ready or offers.turns)
+        chosen, wanted = self._held_jobs.choose(offers.held, granted)
+        sources = [*offers.ready, *offers.turns]
+        free = capacity.free_slots - len(chosen)
+        plan = plan_claims(sources, capacity.load, free=free, slots=self._engine_limit.size)
+        slots = {each: granted.get(self._reservation_for(each), []) for each in sources}
+        numbers = Counter({each: plan.claims[each] + len(slots[each]) for each in sources})
+        for source, number in plan.reservations.items():
+            wanted[self._reservation_for(source)] = number - len(slots[source])
+        self._reservations.set_wanted(+wanted)
+        by_turn = {turn: numbers[each] for each, turn in offers.turns.items() if numbers[each]}
+        admitted = await self._keyed_jobs.admit(by_turn, offers.turn_rows)
+        by_source = []
+        for source in sorted(+numbers, key=lambda each: (-each.priority, each.turn_at)):
+            if source in offers.ready:
+                self._served_at = self._connection.now()
+                jobs = offers.ready[source][: numbers[source]]
+            else:
+                turn = offers.turns[source]
+                jobs = admitted.get((turn.flow, turn.key), [])
+            by_source.append([self._with_slot(job, slots[source]) for job in jobs])
+        chosen += (each for round_ in zip_longest(*by_source) for each in round_ if each)
+        is_left = any(numbers[each] < len(jobs) for each, jobs in offers.ready.items())
+        return chosen, is_left or bool(offers.turns)
+
+    def _reservation_for(self, source: Source) -> Reservation:
+        return Reservation(self._engine_limit, source.priority, source.queue)
+
+    def _with_slot(self, job: ReadyJob, slots: list[Release]) -> Chosen:
+        if slots:
+            return Chosen(job, (self._engine_limit, slots.pop()))
+        return Chosen(job, needs_free_slot=True)
+
+    # --- reading ---
+
+    async def _offers_in(
+        self, read: QueueRead, rows: Sequence[Sequence[Row]]
+    ) -> tuple[_Offers, bool, bool]:
+        """Return the jobs that may run here, whether the queues of flows have more, and whether
+        there are further notices or lanes.
+        """
+        flows = len(read.flows)
+        ready, is_cut_off = await self._ready_in(read, rows[:flows])
+        notices = rows[flows : flows + len(read.notices)]
+        lanes, has_more = self._lanes.take(read.lanes, rows[flows + len(read.notices) :])
+        held = {lane: found for lane, found in lanes.items() if not keys.has_turns(lane)}
+        seen = [row for lane, found in lanes.items() if lane not in held for row in found]
+        turn_rows = await self._keyed_jobs.next_turns(notices, seen)
+        turns = {
+            (turn.flow, turn.key): turn
+            for turn in turn_rows
+            if not self._capacity.is_blocked(turn.flow)
+        }
+        sources = {Source(t.priority, t.at, queue, _CLAIMS): t for queue, t in turns.items()}
+        offers = _Offers(ready, sources, turn_rows, held)
+        return offers, is_cut_off, has_more or self._keyed_jobs.has_more
+
+    async def _ready_in(
         self, read: QueueRead, rows_by_flow: Sequence[Sequence[Row]]
-    ) -> tuple[list[str], bool]:
-        """Return the ids of the jobs that may run here, and whether the queue has more."""
-        ranked: list[tuple[bytes, str]] = []
+    ) -> tuple[dict[Source, list[ReadyJob]], bool]:
+        """Return the jobs that need no turn of a key, and whether the queue has more."""
+        ranked: list[tuple[bytes, ReadyJob]] = []
         is_cut_off = False
         for flow, rows in zip(read.flows, rows_by_flow, strict=True):
             if rows and not self._capacity.is_blocked(flow):
                 found = await self._first_of_each_version(flow, rows, read.limit)
-                ranked += found
+                ranked += (each for each in found if self._is_unowned(each[1]))
                 is_cut_off |= len(found) >= read.limit
+        ranked.sort(key=lambda each: each[0])
+        ready = {}
+        for priority, equals in groupby(ranked, key=lambda each: keys.priority_of(each[0])):
+            ranks, jobs = zip(*equals, strict=True)
+            turn_at = max(keys.time_of(ranks[0][8:]), self._served_at)
+            ready[Source(priority, turn_at, None, len(jobs))] = list(jobs)
+        return ready, is_cut_off
+
+    def _is_unowned(self, job: ReadyJob) -> bool:
+        if job.id in self._owned:  # and in the queue: it may have been taken over
+            self._owned[job.id].confirm_ownership()
+            return False
         skipped = self._unreadable.keys
-        job_ids = [job_id for _, job_id in sorted(ranked) if keys.head(job_id) not in skipped]
-        return job_ids, is_cut_off
+        return not skipped or keys.head(job.id) not in skipped
 
     async def _first_of_each_version(
         self, flow: str, rows: Sequence[Row], limit: int
-    ) -> list[tuple[bytes, str]]:
-        """Return the rank and the id of the first jobs of each version that this engine runs."""
+    ) -> list[tuple[bytes, ReadyJob]]:
+        """Return the first jobs of each version that this engine runs, each with its rank."""
         prefix = keys.queue(flow)
         found = []
         while rows:
@@ -112,7 +223,7 @@ class NextJobs:
                 of_version = keys.with_next_text(row.key, prefix)
                 version = of_version[len(prefix) :]
                 if self._registry.flow_for(flow, version, self._leases.peers) is not None:
-                    found.append((row.key[len(of_version) :], unpack(row.value)[0]))
+                    found.append((row.key[len(of_version) :], ReadyJob.of(row)))
             if len(rows) < limit:
                 break
             further = Range(keys.after(of_version), keys.after(prefix), limit)

@@ -12,7 +12,7 @@ from holon_actors.durable.rows import keys
 
 __all__ = ["Poller"]
 
-_IDLE = Idle(POLL_S, timers=[keys.TIMERS], watches_leases=True)
+_IDLE = Idle(POLL_S, timers=[keys.TIMERS, keys.TIMED_NOTICES], watches_leases=True)
 
 
 class Poller:
@@ -42,11 +42,12 @@ class Poller:
             self._timers.due_range(),
             self._stopping_jobs.next_range(),
         ]
-        ranges += [*queue.ranges, *self._leases.orphan_ranges()]
+        queues = queue.ranges
+        ranges += [*queues, *self._leases.orphan_ranges()]
         snapshot = await self._connection.read(ranges, retry_config_errors=True)
         leases, timers, stopping, *rest = snapshot.rows
-        queued = rest[: len(queue.flows)]
-        orphans = [row for rows in rest[len(queue.flows) :] for row in rows]
+        queued = rest[: len(queues)]
+        orphans = [row for rows in rest[len(queues) :] for row in rows]
 
         has_more = await self._leases.observe(leases, snapshot.now)
         if orphans:

@@ -38,24 +38,29 @@ class UnknownChildren:
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
 
     async def check(self) -> Idle:
-        """Check the queue of each flow."""
-        start = keys.QUEUE
+        """Check the waiting jobs of each flow."""
         parents: set[bytes] = set()
         registered = [name for lease in self._leases.peers.leases for name, _ in lease.flows]
         known = {
-            keys.queue(name) for name in (*registered, *self._registry.names(self._leases.peers))
+            keys.text(name) for name in (*registered, *self._registry.names(self._leases.peers))
         }
-        while True:
-            wanted = Range(start, keys.after(keys.QUEUE), 1)
-            (rows,) = (await self._connection.read([wanted], retry_config_errors=True)).rows
-            if not rows:
-                self._replayed &= parents
-                return Idle(_EVERY_S)
-            queue = keys.with_next_text(rows[0].key, keys.QUEUE)
-            start = keys.after(queue)
-            if queue not in known and (parent := await self._parent_of(unpack(rows[0].value)[0])):
-                parents.add(parent.head.nonce)
-                await self._replay(parent)
+        prefixes = (keys.QUEUE, keys.BACKLOGS, keys.LANES)
+        ranges = {prefix: Range(prefix, keys.after(prefix), 1) for prefix in prefixes}
+        while ranges:
+            snapshot = await self._connection.read([*ranges.values()], retry_config_errors=True)
+            firsts = {
+                prefix: rows[0] for prefix, rows in zip(ranges, snapshot.rows, strict=True) if rows
+            }
+            ranges = {}
+            for prefix, row in firsts.items():
+                of_flow = keys.with_next_text(row.key, prefix)
+                ranges[prefix] = Range(keys.after(of_flow), keys.after(prefix), 1)
+                is_known = of_flow[len(prefix) :] in known
+                if not is_known and (parent := await self._parent_of(unpack(row.value)[0])):
+                    parents.add(parent.head.nonce)
+                    await self._replay(parent)
+        self._replayed &= parents
+        return Idle(_EVERY_S)
 
     async def _parent_of(self, job_id: str) -> JobRows | None:
         """Return the nearest job above one that this engine can run."""

@@ -3,6 +3,7 @@
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient, JobOptions
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_trees import resume_tree
+from holon_actors.durable.client.keyed_jobs import why_held
 from holon_actors.durable.client.new_jobs import (
     ID_MAX,
     NewJob,
@@ -13,6 +14,7 @@ from holon_actors.durable.client.new_jobs import (
     new_job,
 )
 from holon_actors.durable.client.paused_children import with_paused_children
+from holon_actors.durable.client.queue_sizes import measure_queue
 from holon_actors.durable.client.records import read_records, records_to_stop
 from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, StepInfo
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
@@ -38,11 +40,13 @@ __all__ = [
     "check_can_be_job",
     "check_id",
     "child_job",
+    "measure_queue",
     "needs_force",
     "new_job",
     "read_records",
     "read_schedules",
     "records_to_stop",
     "resume_tree",
+    "why_held",
     "with_paused_children",
 ]

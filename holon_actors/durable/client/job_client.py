@@ -13,6 +13,7 @@ from types import ModuleType
 from typing import Any, Generic, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.keyed_jobs import IF_QUEUED, IfQueued
 from holon_actors.durable.client.new_jobs import NewJob, check_id, new_job
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
@@ -43,6 +44,8 @@ class JobOptions(TypedDict, total=False):
     timeout: Duration | None
     priority: PriorityLevel
     delay: Duration
+    key: str | None
+    if_queued: IfQueued
 
 
 class DurableJob(Generic[T]):
@@ -161,10 +164,13 @@ class JobClient:
         timeout: Duration | None = None,
         priority: PriorityLevel = 0,
         delay: Duration = 0,
+        key: str | None = None,
+        if_queued: IfQueued = "append",
     ) -> Any:
         """Submit a job and return its result, or raise its error. See `submit`."""
         options: dict[str, Any] = {"timeout": timeout, "priority": priority, "delay": delay}
-        return await (await self.submit(flow_or_name, data, id=id, **options))
+        job = await self.submit(flow_or_name, data, id=id, key=key, if_queued=if_queued, **options)
+        return await job
 
     @overload
     async def submit(
@@ -183,6 +189,8 @@ class JobClient:
         timeout: Duration | None = None,
         priority: PriorityLevel = 0,
         delay: Duration = 0,
+        key: str | None = None,
+        if_queued: IfQueued = "append",
     ) -> DurableJob[Any]:
         """Store a job, and return it once it is durable. An engine that has the flow runs it.
 
@@ -196,9 +204,15 @@ class JobClient:
                 includes the time in the queue, but not `delay`.
             priority: engines claim jobs with a higher one first.
             delay: the job starts no earlier than this.
+            key: 1 to 512 characters, such as a tenant. The jobs of one flow and key form a queue.
+                Queues take turns, and each has the flow's `key_concurrency` and `key_rate`.
+            if_queued: what to do if the queue has a job that was submitted with "skip" or "replace"
+                and has not started. "skip" returns that job. "replace" also gives it this input and
+                these options, and a `delay` postpones it to at most ten times that after its first
+                submit. Both need a `key` and no `id`.
 
         Raises:
-            KeyReused: the id belongs to a job with another flow or input.
+            KeyReused: the id belongs to a job with another flow, key or input.
             FlowInputError: the input is not valid for the flow.
             CodecError: the input cannot be serialized, or is larger than 16 MB.
         """
@@ -206,19 +220,38 @@ class JobClient:
         nonce = rng.randbytes(16)
         job_id = rng.randbytes(16).hex() if id is None else id
         check_id("submit(id)", job_id)
+        if key is not None:
+            check_id("submit(key)", key)
+        check_one_of("submit(if_queued)", if_queued, IF_QUEUED)
+        is_possible = if_queued == "append" or (key is not None and id is None)
+        require("submit(if_queued)", if_queued, is_possible, "a key= and no id= with it")
         job = new_job(job_id, nonce, flow_or_name, data, name=self._registry.name_of(flow_or_name))
-        return await self._store_job(job, timeout=timeout, priority=priority, delay=delay)
+        job.head.key = None if key is None else str.__str__(key)  # such as a member of a `StrEnum`
+        return await self._store_job(
+            job, timeout=timeout, priority=priority, delay=delay, if_queued=if_queued
+        )
 
     async def _store_job(
-        self, job: NewJob, *, timeout: Duration | None, priority: PriorityLevel, delay: Duration
+        self,
+        job: NewJob,
+        *,
+        timeout: Duration | None,
+        priority: PriorityLevel,
+        delay: Duration,
+        if_queued: IfQueued = "append",
     ) -> DurableJob[Any]:
         """The second half of `submit`, for a job whose input is encoded."""
         timeout_s = None if timeout is None else seconds_of("submit(timeout)", timeout)
         delay_s = seconds_of("submit(delay)", delay, zero=True)
         job.head.priority = level_of(priority)
         jobs = self._jobs
-        async with jobs.connection.time_limit(job.head.id):
-            return DurableJob(self, job.head.id, await jobs.create(job, delay_s, timeout_s))
+        if if_queued == "append":
+            async with jobs.connection.time_limit(job.head.id):
+                return DurableJob(self, job.head.id, await jobs.create(job, delay_s, timeout_s))
+        async with jobs.connection.time_limit():
+            replace = if_queued == "replace"
+            head = await jobs.create_unless_queued(job, delay_s, timeout_s, replace=replace)
+        return DurableJob(self, head.id, head)
 
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002
         """Return the job with an id. Awaiting it raises `JobNotFound` if there is none."""

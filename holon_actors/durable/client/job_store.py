@@ -10,6 +10,7 @@ from itertools import islice
 from typing import Protocol, TypeVar
 
 from holon_actors.durable.client.job_trees import find_job, resume_tree, terminate_tree
+from holon_actors.durable.client.keyed_jobs import KeyedSubmits, why_held
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.outcomes import Outcomes, not_found
 from holon_actors.durable.client.paused_children import with_paused_children
@@ -72,6 +73,7 @@ class JobStore:
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
         self.connection = StoreConnection(store, context)
         self.outcomes = Outcomes(self.connection, context)
+        self._keyed = KeyedSubmits(self.connection)
         self.runner: LocalRunner | None = None
         self._retention_s = retention_s
         self._unreadable = Unreadable()
@@ -108,7 +110,10 @@ class JobStore:
             row, *schedule = await connection.get(wanted)  # also reads the store's time
         while row is None:
             attempt = job.attempt()
-            now = connection.ordered(connection.in_seconds(0))
+            if head.key is None:
+                now = connection.ordered(connection.in_seconds(0))
+            else:
+                now = await self._keyed.next_time(head)
             wait_s = delay_s and max(connection.due_in(delay_s) - now, delay_s)
             attempt.schedule(now, delay_s=wait_s, timeout_s=timeout_s)
             if schedule and schedule[0] is not None:
@@ -123,9 +128,17 @@ class JobStore:
         found = Head.of(row.value)
         if not job.is_same_as(found):
             error = KeyReused(head.id)
-            error.args = (f"the job id {head.id!r} is used for another flow or input",)
+            error.args = (f"the job id {head.id!r} is used for another flow, key or input",)
             raise error
         return found
+
+    async def create_unless_queued(
+        self, job: NewJob, delay_s: float, timeout_s: float | None, *, replace: bool
+    ) -> Head:
+        """See `KeyedSubmits.create_unless_queued`."""
+        head = await self._keyed.create_unless_queued(job, delay_s, timeout_s, replace=replace)
+        self._poll_soon()
+        return head
 
     async def _create_for_schedule(self, job: NewJob, schedule: Row) -> bool:
         """Store a job whose id a schedule may be about to use. As the schedule's row guards all
@@ -214,7 +227,8 @@ class JobStore:
         info = info_of(head)
         reason = head.pause_reason
         if reason is None and (head.ready_at is not None or head.status == "queued"):
-            reason = Peers.of(leases, snapshot.now).why_queued(head) or None
+            reason = Peers.of(leases, snapshot.now).why_queued(head)
+            reason = reason or await why_held(connection, head) or None
             info = replace(info, error=reason or "")
         failures = [Outcome.of(row.value) for rows in outcome for row in rows]
         events = (Event.of(row.value) for row in invalid)

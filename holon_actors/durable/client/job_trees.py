@@ -88,6 +88,10 @@ async def _prepare_resume(
         ]
         heads = {record: child.head if child else None for record, child in failed.items()}
         resumption.apply(heads, connection.now())
+        later = [each for each in records if each.resume_with_force is False]
+        for child in (await _children_of(connection, later)).values():
+            if child is not None and child.head.status == "failed":
+                await _plan_resume(connection, child, force=False)  # it raises if that needs force
     return following
 
 

@@ -49,16 +49,23 @@ class NewJob(JobRows):
             head.wake_at = now + delay_s
         else:
             head.ready_at = now
+        if head.key is not None:
+            head.due_at = now + delay_s
 
     def set_parent(self, parent: Head) -> None:
         """Make it a child job."""
         self.head.parent = [parent.id, parent.nonce]
         self.head.root = parent.tree
         self.head.priority = parent.priority
+        self.head.key = parent.key
+        if parent.key is not None:
+            self.head.shared_places = sorted({parent.flow, *(parent.shared_places or ())})
 
     def is_same_as(self, other: Head) -> bool:
-        """Return whether a stored job has the same flow and input."""
-        return other.flow == self.head.flow and not set(other.digests).isdisjoint(self.head.digests)
+        """Return whether a stored job has the same flow, key and input."""
+        head = self.head
+        has_same_input = not set(other.digests).isdisjoint(head.digests)
+        return has_same_input and (other.flow, other.key) == (head.flow, head.key)
 
 
 def check_id(setting: str, text: object) -> None:

@@ -89,7 +89,8 @@ class Children:
         job_id = self._new_id(call) if is_new or call.record is None else call.record.child
         assert job_id is not None
         assert call.context is not None
-        now = self._services.connection.now()
+        connection = self._services.connection
+        now = connection.ordered(connection.now())  # children with a key start in this order
         try:
             job = call.context.copy().run(
                 child_job, run.head, job_id, call.subject, call.value, now

@@ -410,6 +410,7 @@ class JobRun:
         if not has_permit and len(self.journal.replay.records) <= RECORDS_TO_REPLAY:
             self._held_by = self._limit_wait.check(self.operations.steps.values())
         if self._held_by is not None:
+            self._services.held_jobs.rank(self.head, self._held_by)
             self.release()
         elif self._limit_wait.is_over:  # it has reserved a slot of a limit that comes later
             self._services.steps.limits.free_reserved(self.head.id)

@@ -11,9 +11,11 @@ from typing import TypeVar
 
 from holon_actors.durable.claiming import (
     Capacity,
+    HeldJobs,
     Leases,
     NextJobs,
     Poller,
+    Reservations,
     StoppingJobs,
     Takeover,
     Timers,
@@ -77,6 +79,9 @@ class JobRunner:
             running_steps=self._running_steps,
         )
         self.capacity = Capacity(max_concurrency, self.leases, self.poll_soon)
+        steps = StepSlots(
+            connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency
+        )
         self._services = JobServices(
             connection=connection,
             context=context,
@@ -85,9 +90,8 @@ class JobRunner:
             registry=registry,
             leases=self.leases,
             capacity=self.capacity,
-            steps=StepSlots(
-                connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency
-            ),
+            steps=steps,
+            held_jobs=HeldJobs(registry, self.leases, self.capacity, steps.limits),
             report=self.report,
             retention_s=retention_s,
         )
@@ -109,8 +113,18 @@ class JobRunner:
         unreadable = Unreadable()
         takeover = Takeover(connection, leases, self.runs, unreadable)
         timers = Timers(connection, leases, self.runs, unreadable, self.retention_s)
+        limits = self._services.steps.limits
         next_jobs = NextJobs(
-            connection, self.registry, leases, self.capacity, self.runs, unreadable, self.claim
+            connection=connection,
+            registry=self.registry,
+            leases=leases,
+            capacity=self.capacity,
+            limits=limits,
+            reservations=Reservations(limits, self.tasks, self.poll_soon),
+            held_jobs=self._services.held_jobs,
+            owned=self.runs,
+            unreadable=unreadable,
+            claim=self.claim,
         )
         children = UnknownChildren(connection, self.registry, leases, unreadable, self.claim)
         stopping = StoppingJobs(
@@ -189,7 +203,7 @@ class JobRunner:
         head = job.head
         connection = self.connection
         flow = self.registry.flow_of(head, self.leases.peers)
-        is_next = self.capacity.may_start_now(head.flow)
+        is_next = self.capacity.may_start_now(head.flow) and not head.needs_place
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:
             is_created = await connection.write(
                 job.write(connection.new_row_version()), retry_config_errors=retry_config_errors
@@ -254,7 +268,7 @@ class JobRunner:
         if head.pause_reason == "flow-changed":
             self.changed_jobs.note_mismatch(head)
         self.on_unloaded(head, outcome)
-        if head.ready_at is not None:
+        if head.ready_at is not None or head.held_by is not None:
             self.poll_soon()
 
     # --- shutdown ---

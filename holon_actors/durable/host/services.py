@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextvars import Context
 from dataclasses import dataclass
 
-from holon_actors.durable.claiming import Capacity, Leases
+from holon_actors.durable.claiming import Capacity, HeldJobs, Leases
 from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
@@ -27,5 +27,6 @@ class JobServices:
     leases: Leases
     capacity: Capacity
     steps: StepSlots
+    held_jobs: HeldJobs
     report: Report
     retention_s: float

@@ -40,6 +40,6 @@ def wake(
     elif (
         head.stopping
         or (head.wake_at is not None and head.wake_at <= now)
-        or (has_message and head.status == "waiting")
+        or (has_message and (head.status == "waiting" or head.held_by is not None))
     ):
         job.enqueue(now)

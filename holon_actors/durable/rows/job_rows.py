@@ -6,13 +6,15 @@ changes that, and `JobRows.write` adds the puts and deletes that keep those rows
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
-from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack
+from holon_actors.durable.rows.key_queues import DueJob
+from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 
@@ -23,13 +25,14 @@ __all__ = [
     "child_nonce",
     "expiry_of",
     "marker_for",
+    "notice_for",
     "request_to",
 ]
 
 CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
 INBOX_MARKERS = keys.TIMERS + keys.time(0)
 _INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
-_PRIORITY_ZERO = 2**62
+_HELD_MAX_S = 3_600.0  # after which a job leaves the lane of a limit, which 0.2.0 does not read
 # The value of a request. An engine of 0.2.0 reads all messages but the cancellation as outcomes.
 _REQUEST = Outcome(is_error=False, data=b"", at=0.0).packed()
 
@@ -44,6 +47,8 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
     reference = pack(head.id, head.nonce)
     created = keys.time(head.created_at) + name
     rows = {keys.listed(head.status, head.flow) + created: reference}
+    if head.has_place and head.key is not None:
+        rows[keys.places(head.flow, head.key) + head.nonce] = reference
     if head.owner is not None:
         rows[keys.owned(head.owner) + name] = reference
     elif head.expires_at is not None:
@@ -54,16 +59,37 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
         if head.parent is not None:
             rows[keys.paused_in(head.tree) + head.nonce] = reference
     else:
-        if head.ready_at is not None:
-            version = keys.version(head.version, is_any=head.any_version)
-            rank = keys.number(_PRIORITY_ZERO - head.priority) + created
-            rows[keys.queue(head.flow) + version + rank] = pack(head.id, head.nonce, head.ready_at)
-            if head.stopping:
-                rows[keys.STOPPING + name] = pack(head.id, head.flow, version)
+        rows.update(_waiting_rows(head))
         times = (head.wake_at, None if head.stopping else head.deadline)
         if (due := min((at for at in times if at is not None), default=None)) is not None:
             # A little later, so that the rounding of the key cannot make it early.
             rows[keys.TIMERS + keys.time(max(due, 0) + 2e-6) + name] = reference
+    return rows
+
+
+def _waiting_rows(head: Head) -> dict[bytes, bytes]:
+    """Return the rows by which engines find a job that they may claim."""
+    name = keys.text(head.id)
+    version = keys.version(head.version, is_any=head.any_version)
+    priority = keys.priority(head.priority)
+    by_age = priority + keys.time(head.created_at) + name
+    if head.held_by is not None:
+        rank = head.held_rank
+        lane = keys.lane(head.flow, version, head.held_by + ("" if rank is None else ", by key"))
+        key = lane + (by_age if rank is None else priority + keys.number(rank) + name)
+        return {
+            key: pack(head.id, head.nonce, head.flow, version, head.held_by, head.priority, rank)
+        }
+    if head.ready_at is None:
+        return {}
+    ready = keys.queue(head.flow) + version + by_age
+    if head.needs_place and head.key is not None:
+        key = keys.backlog(head.flow, head.key) + priority + keys.time(head.due_at or 0.0) + name
+        due = (head.ready_at, version, head.priority, head.due_at, ready)
+        return {key: pack(head.id, head.nonce, *due)}
+    rows = {ready: pack(head.id, head.nonce, head.ready_at)}
+    if head.stopping:
+        rows[keys.STOPPING + name] = pack(head.id, head.flow, version)
     return rows
 
 
@@ -137,13 +163,15 @@ class JobRows:
             rows[self._prefix + b"r" + keys.number(seq)] = record.packed()
         for at, reference in enumerate(self._recipients):
             rows[INBOX_MARKERS + keys.number(row_version) + keys.number(at)] = reference
+        self.has_sent_message = bool(self._recipients)
         if (state := self._state()) != self._indexed_state:
             before = self._indexed
             self._indexed = _index_rows(self.head)
             self._indexed_state = state
             rows.update({key: None for key in before if key not in self._indexed})
             rows.update({key: new for key, new in self._indexed.items() if before.get(key) != new})
-        self.has_sent_message = bool(self._recipients)
+            if self.head.key is not None:
+                self._update_key_queue(self.head.key, before, rows, row_version)
         self.is_changed = False
         self._records = {}
         self._recipients = {}
@@ -151,6 +179,25 @@ class JobRows:
         puts = [(key, value) for key, value in rows.items() if value is not None]
         deletes = [key for key, value in rows.items() if value is None]
         return Write(self._prefix + b"h", expected, row_version, self.head.packed(), puts, deletes)
+
+    def _update_key_queue(
+        self, key: str, before: dict[bytes, bytes], rows: dict[bytes, bytes | None], version: int
+    ) -> None:
+        """Add the changes that concern the queue of the job's key to the `rows` of a write."""
+        head = self.head
+        place = keys.places(head.flow, key) + head.nonce
+        was_due, is_due = (
+            {row: value for row, value in index.items() if row.startswith(keys.BACKLOGS)}
+            for index in (before, self._indexed)
+        )
+        if was_due != is_due:
+            for value in was_due.values():  # an admission has moved it without telling the job
+                rows[DueJob(b"", *unpack(value)[:7]).ready_key] = None
+                rows.setdefault(place, None)
+        has_left_place = place in before and not head.has_place
+        if has_left_place or (was_due != is_due and not head.has_place):
+            rows.update([notice_for(head.flow, key, version)])
+            self.has_sent_message = True
 
     def deletion(self, row_version: int) -> Write:
         """Return the write that deletes the job with all its rows."""
@@ -163,7 +210,8 @@ class JobRows:
     def _state(self) -> tuple[object, ...]:
         head = self.head
         times = (head.ready_at, head.wake_at, head.deadline, head.expires_at, head.stopped_at)
-        return head.status, head.owner, head.stopping, head.version, head.any_version, times
+        queue = (head.version, head.any_version, head.priority, head.held_by)
+        return head.status, head.owner, head.stopping, queue, times
 
     # --- changes of state ---
 
@@ -175,6 +223,7 @@ class JobRows:
         head.wake_at = None
         head.status = "running"
         head.has_started = True
+        head.has_place |= head.needs_place
         self._forget_stop()
 
     def enqueue(self, now: float) -> None:
@@ -187,8 +236,15 @@ class JobRows:
         self._forget_stop()
 
     def hold(self, limit: str, wake_at: float | None, now: float) -> None:
-        """Release the job until an engine has a slot of a limit for it, or until a time."""
-        self.enqueue(now)
+        """Release the job until an engine has a slot of a limit for it, or until a time or a
+        message.
+        """
+        head = self.head
+        head.status = "queued"
+        head.owner = None
+        head.held_by = limit
+        head.held_at = now
+        head.wake_at = min(wake_at or math.inf, now + _HELD_MAX_S)
 
     def evict(self, wake_at: float | None) -> None:
         """Release the waiting job, until a time or until a message arrives."""
@@ -217,6 +273,7 @@ class JobRows:
         outcome = Outcome(status != "done", data, now, in_cleanup)
         self._stop(status, error_text(data) if outcome.is_error else "", now)
         head.expires_at = now + retention_s
+        head.has_place = False
         self.put(self._prefix + b"o", outcome.packed())
         self._notify(b"" if outcome.is_error else data, head.error or None, now)
         if head.parent is not None:
@@ -276,14 +333,14 @@ class JobRows:
         head.status = status
         head.error = error
         head.stopped_at = now
-        head.owner = head.ready_at = head.wake_at = head.pause_reason = None
+        head.owner = head.ready_at = head.wake_at = head.pause_reason = head.held_by = None
         head.is_forced = False
 
     def _forget_stop(self) -> None:
         head = self.head
         head.error = ""
         head.stopped_at = head.expires_at = head.pause_reason = head.step = head.step_seq = None
-        head.failed_seqs = head.replaced_seqs = None
+        head.failed_seqs = head.replaced_seqs = head.held_by = None
 
 
 def expiry_of(key: bytes, at: float) -> tuple[bytes, bytes]:
@@ -299,3 +356,8 @@ def marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:
 def request_to(head: Head, key: bytes, row_version: int) -> Write:
     """Return the write of a request to the owner of a job. A second one is not applied."""
     return Write(key, ABSENT, row_version, _REQUEST, [marker_for(head, row_version)])
+
+
+def notice_for(flow: str, key: str, row_version: int) -> tuple[bytes, bytes]:
+    """Return the row which announces that a queue may have a turn. Writers share no such row."""
+    return keys.notices(flow, key) + keys.number(row_version), pack(flow, key)

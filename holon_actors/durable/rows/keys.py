@@ -4,6 +4,9 @@
     m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
     t ID                              those of them that are being stopped
+    w FLOW VERSION NAME PRIORITY ...  lanes: the turns of keys, or the jobs that wait for a limit
+    b | h | k | d FLOW KEY ...        the queue of a key: backlog, places, state, `if_queued`
+    n FLOW KEY ... | z TIME ...       notices that such a queue may have a turn, now or at a time
     s TIME ...                        timer rows, and (at time 0) markers of new rows in an inbox
     o ENGINE ID                       the jobs that an engine owns
     l STATUS FLOW TIME ID             all jobs, for lists
@@ -24,17 +27,23 @@ from hashlib import blake2b
 
 from holon_actors.storage.store import Range
 
+BACKLOGS = b"b"
 EXPIRIES = b"x"
+LANES = b"w"
 LEASES = b"e"
 LISTS = b"l"
+NOTICES = b"n"
 OWNED = b"o"
 QUEUE = b"q"
 SCHEDULES = b"c"
 STOPPING = b"t"
+TIMED_NOTICES = b"z"
 TIMERS = b"s"
+TURNS = ""  # the name of their lane
 
 _TEXT_MAX = 96  # bytes; PostgreSQL limits the size of an index entry
 _NUMBER_MAX = 2**63
+_PRIORITY_ZERO = 2**62
 
 
 def text(value: str) -> bytes:
@@ -58,6 +67,16 @@ def time(seconds: float) -> bytes:
 def time_of(part: bytes) -> float:
     """Return the seconds that `time` has encoded at the start of `part`."""
     return int.from_bytes(part[:8], "big") / 1e6
+
+
+def priority(level: int) -> bytes:
+    """Return a priority as a part of a key. A higher one comes first."""
+    return number(_PRIORITY_ZERO - level)
+
+
+def priority_of(part: bytes) -> int:
+    """Return the priority that `priority` has encoded at the start of `part`."""
+    return _PRIORITY_ZERO - int.from_bytes(part[:8], "big")
 
 
 def after(prefix: bytes) -> bytes:
@@ -156,6 +175,51 @@ def queue(flow: str) -> bytes:
 def version(value: str | None, *, is_any: bool) -> bytes:
     """Return the version of a queued job as a part of a key."""
     return text("*" if is_any else "" if value is None else f"={value}")
+
+
+def lane(flow: str, of_version: bytes, name: str) -> bytes:
+    """Return the prefix of a lane."""
+    return LANES + text(flow) + of_version + text(name)
+
+
+def lane_of(key: bytes) -> bytes:
+    """Return the prefix of the lane that a row is in."""
+    return with_next_text(key, with_next_text(key, with_next_text(key, LANES)))
+
+
+def has_turns(prefix: bytes) -> bool:
+    """Return whether a lane has the turns of keys."""
+    return prefix.endswith(b"\x00" + text(TURNS))
+
+
+def backlog(flow: str, key: str | None = None) -> bytes:
+    """Return the prefix of the jobs that are due and have no place, of one key or of all."""
+    return BACKLOGS + text(flow) + (b"" if key is None else text(key))
+
+
+def places(flow: str, key: str) -> bytes:
+    """Return the prefix of the places of a queue. The nonce of a job follows it."""
+    return b"h" + text(flow) + text(key)
+
+
+def key_queue(flow: str, key: str) -> bytes:
+    """Return the key of a queue's state."""
+    return b"k" + text(flow) + text(key)
+
+
+def unique_job(flow: str, key: str) -> bytes:
+    """Return the key of the row that names the last job with `if_queued`."""
+    return b"d" + text(flow) + text(key)
+
+
+def notices(flow: str, key: str | None) -> bytes:
+    """Return the prefix of the notices of one queue, or of all of a flow."""
+    return NOTICES + text(flow) + (b"" if key is None else text(key))
+
+
+def timed_notice(at: float, flow: str, key: str) -> bytes:
+    """Return the key of a notice for a time. It is a little later, as the key rounds the time."""
+    return TIMED_NOTICES + time(at + 2e-6) + text(flow) + text(key)
 
 
 def owned(engine: str) -> bytes:

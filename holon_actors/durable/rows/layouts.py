@@ -1,4 +1,5 @@
-"""What the rows of a store hold, in format 1.
+"""What the rows of a store hold, in format 1. The row of a job with a key has format 2, so that
+0.2.0 leaves it alone.
 
 A row is a MessagePack list: the format number, then the fields of its class in order. New fields
 go at the end and have a default, as an older engine ignores and drops them. The values of users are
@@ -21,13 +22,14 @@ Kind = Literal["step", "sleep", "backoff", "timeout", "event", "child", "loop", 
 
 HOLON_VERSION = "holon"  # in `Lease.capabilities`; an engine of 0.2.0 has none
 
+_KEYED_FORMAT = 2
 _DAMAGED = "the store has a damaged row: restore it from a backup"
 
 
-def pack(*values: Any) -> bytes:
+def pack(*values: Any, format_number: int = FORMAT) -> bytes:
     """Return plain values as the value of a row."""
     packer = msgpack.Packer(unicode_errors="surrogatepass", buf_size=512)  # the default is large
-    packed: bytes = packer.pack((FORMAT, *values))
+    packed: bytes = packer.pack((format_number, *values))
     return packed
 
 
@@ -36,13 +38,13 @@ def unpack(data: bytes) -> list[Any]:
     values: list[Any]
     try:
         number, *values = msgpack.unpackb(data, unicode_errors="surrogatepass")
-        is_newer = number > FORMAT
+        is_newer = number > _KEYED_FORMAT
     except (ValueError, TypeError) as error:
         raise ConfigError(_DAMAGED) from error
     if is_newer:
         raise ConfigError(
             f"the store has a row of format {number}, and this version of Holon reads format"
-            f" {FORMAT}: upgrade Holon"
+            f" {_KEYED_FORMAT}: upgrade Holon"
         )
     return values
 
@@ -53,12 +55,12 @@ class Layout:
     __slots__ = ()
     _values: ClassVar[Any] = None
 
-    def packed(self) -> bytes:
+    def packed(self, format_number: int = FORMAT) -> bytes:
         """Return the value of the row."""
         cls: Any = type(self)
         if cls._values is None:
             cls._values = attrgetter(*(each.name for each in fields(cls) if each.init))
-        return pack(*cls._values(self))
+        return pack(*cls._values(self), format_number=format_number)
 
     @classmethod
     def of(cls, data: bytes) -> Self:
@@ -116,7 +118,24 @@ class Head(Layout):
     last_owner: str | None = None  # of a terminated job; it may still have the job in memory
     held_by: str | None = None  # the name of the limit that it waits for in the store
     key: str | None = None
+    held_at: float | None = None
+    held_rank: int | None = None  # see `HeldJobs.rank`
+    due_at: float | None = None  # its position in the queue of its key
+    has_place: bool = False  # in that queue
+    shared_places: list[str] | None = None  # the flows of its ancestors
+    is_unique: bool = False  # it was submitted with `if_queued`
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
+
+    def packed(self, format_number: int = FORMAT) -> bytes:
+        """Return the value of the row."""
+        return Layout.packed(self, format_number if self.key is None else _KEYED_FORMAT)
+
+    @property
+    def needs_place(self) -> bool:
+        """True if it may start only when the queue of its key admits it."""
+        if self.key is None or self.has_place:
+            return False
+        return self.flow not in (self.shared_places or ())
 
     @property
     def queue(self) -> tuple[str, str] | None:

@@ -130,11 +130,17 @@ class Resumption:
     @property
     def failed_children(self) -> list[Record]:
         """The records of the child jobs whose failures are repeated at once. One that has started
-        after another failure is resumed only when the code gets there again.
+        after another failure is resumed only when the code gets there again. So are those of a job
+        with a key, which has to get its place back first.
         """
         later = set(self._later(self._causes))
         failed = (each for each in self._repeated if each.child and each.status == "failed")
-        return [each for each in failed if each not in later]
+        has_no_place = self.job.head.key is not None
+        return [
+            each
+            for each in failed
+            if each not in later and (each.failed_in_cleanup or not has_no_place)
+        ]
 
     @staticmethod
     def resumes_child(record: Record, child: Head) -> bool:

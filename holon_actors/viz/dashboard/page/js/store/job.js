@@ -76,6 +76,7 @@ function factsOf(job, now) {
     ["Continues", when(job.wake_at)],
     ["Times out", isFinished ? null : when(job.deadline)],
     ["Expires", when(job.expires_at)],
+    ["Key", job.key],
     ["Priority", job.priority || null],
     ["Engine", job.engine && link("#/store/engines", h("code", {}, job.engine))],
     ["Parent", job.parent && jobLink(job.parent)],
@@ -103,6 +104,7 @@ function problemOf(job) {
     return [note("is-bad", title, h("p", {}, job.error)), traceback];
   }
   if (job.why_queued) return [note("is-warn", `It cannot run: ${job.why_queued}.`)];
+  if (job.why_held) return [note("is-warn", `It is held back: ${job.why_held}.`)];
   const gone = "Its engine has stopped responding. Another engine with this flow will continue it.";
   return job.is_engine_gone ? [note("is-warn", gone)] : [];
 }

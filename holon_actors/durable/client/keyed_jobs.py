@@ -1,0 +1,111 @@
+"""Stores jobs that have a key: in the order of their submits, and with `if_queued`."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Head, JobRows, QueueState, keys, pack, unpack
+from holon_actors.jobs import FINISHED
+from holon_actors.storage.store import ABSENT, Write
+
+__all__ = ["IF_QUEUED", "IfQueued", "KeyedSubmits", "why_held"]
+
+IfQueued = Literal["append", "skip", "replace"]
+IF_QUEUED = ("append", "skip", "replace")
+
+_POSTPONED_MAX = 10  # times the delay, from the first submit
+
+
+class KeyedSubmits:
+    """The submits with a key of one event loop."""
+
+    def __init__(self, connection: StoreConnection) -> None:
+        self._connection = connection
+        self._last = 0.0
+
+    async def next_time(self, head: Head) -> float:
+        """Return the store's time, or a little more, so that a job is behind all of its queue that
+        were stored before. An estimate would depend on the clock of the client.
+        """
+        assert head.key is not None
+        prefix = keys.backlog(head.flow, head.key) + keys.priority(head.priority)
+        snapshot = await self._connection.read([keys.under(prefix, 1)._replace(reverse=True)])
+        last = [keys.time_of(row.key[len(prefix) :]) for row in snapshot.rows[0]]
+        self._last = max(snapshot.now, max([self._last, *last]) + 2e-6)
+        return self._last
+
+    async def create_unless_queued(
+        self, job: NewJob, delay_s: float, timeout_s: float | None, *, replace: bool
+    ) -> Head:
+        """Return the queue's job that was submitted in this way and has not started, or store one.
+
+        One row of the queue names that job, and guards its creation.
+        """
+        connection = self._connection
+        assert job.head.key is not None
+        key = keys.unique_job(job.head.flow, job.head.key)
+        while True:
+            now = await self.next_time(job.head)
+            (row,) = await connection.get([key])
+            (found,) = await connection.get([keys.head(unpack(row.value)[0])]) if row else [None]
+            queued = JobRows.of(found) if found else None
+            if queued is not None and queued.head.nonce == job.head.nonce:
+                return queued.head  # a write without a response was applied
+            if queued is not None and _has_not_started(queued.head):
+                if not replace:
+                    return queued.head
+                _replace(queued, job, now, delay_s, timeout_s)
+                if await connection.write(queued.write(connection.new_row_version())):
+                    return queued.head
+                continue
+            attempt = job.attempt()
+            attempt.head.is_unique = True
+            attempt.schedule(now, delay_s=delay_s, timeout_s=timeout_s)
+            write = attempt.write(connection.new_row_version())
+            puts = [(write.key, attempt.head.packed()), *write.puts]
+            expected = ABSENT if row is None else row.stamp
+            if await connection.write(Write(key, expected, write.stamp, pack(job.head.id), puts)):
+                return attempt.head
+            (own,) = await connection.get([write.key])
+            if own is not None:  # as above, and another job has followed it
+                return Head.of(own.value)
+
+
+def _has_not_started(head: Head) -> bool:
+    return head.is_unique and not head.has_started and head.status not in FINISHED
+
+
+def _replace(
+    queued: JobRows, new: NewJob, now: float, delay_s: float, timeout_s: float | None
+) -> None:
+    head = queued.head
+    for name in ("digests", "caller", "priority", "version", "any_version"):
+        setattr(head, name, getattr(new.head, name))
+    queued.put(keys.job_input(head.id), new.given.packed())
+    start = max(min(now + delay_s, head.created_at + _POSTPONED_MAX * delay_s), now)
+    head.timeout_s = timeout_s
+    head.deadline = None if timeout_s is None else start + timeout_s
+    if start > now:
+        head.ready_at = None
+        head.wake_at = head.due_at = start
+    elif head.ready_at is None:
+        head.wake_at = None
+        head.ready_at = head.due_at = now
+
+
+async def why_held(connection: StoreConnection, head: Head) -> str:
+    """Return the limit that holds a queued job back, or an empty string."""
+    if head.held_by is not None:
+        return f"its next step waits for a limit: {head.held_by}"
+    if head.key is None or not head.needs_place or head.ready_at is None:
+        return ""
+    queue = keys.only(keys.key_queue(head.flow, head.key))
+    snapshot = await connection.read([queue, keys.under(keys.places(head.flow, head.key), 1)])
+    states, places = snapshot.rows
+    held_by = QueueState.of(states[0].value).held_by if states else None
+    if held_by == "key_concurrency" and places:
+        holder = unpack(places[0].value)[0]
+        return "" if holder == head.id else f"key_concurrency: job {holder!r} holds a place"
+    return "key_rate" if held_by == "key_rate" else ""

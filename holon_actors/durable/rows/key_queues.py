@@ -1,0 +1,165 @@
+"""The queue of the jobs that have one flow and one key, and which of them may start.
+
+A job that is due waits in the queue's *backlog*. It is *admitted* by a write that the queue's row
+guards: that gives it a *place*, and moves it among the jobs that are ready to run. Engines look at
+a queue only when it has a *turn*, so one that a limit holds back costs nothing. A write that may
+give it a turn leaves a *notice*.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.layouts import Layout, pack, unpack
+from holon_actors.flows.rates import Rate
+from holon_actors.storage.store import ABSENT, Range, Row, Write
+
+__all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn"]
+
+
+class KeyLimits(NamedTuple):
+    """The `key_concurrency` and `key_rate` of a flow."""
+
+    places: int | None = None
+    rate: Rate | None = None
+
+
+@dataclass(slots=True)
+class QueueState(Layout):
+    """The row of a queue. It exists while the queue has a backlog, or has used up some of its
+    rate.
+    """
+
+    next_row: bytes | None = None  # the key of its turn, or of the notice for a later time
+    held_by: str | None = None  # "key_concurrency" or "key_rate"
+    served_at: float = 0.0
+    paced_until: float = 0.0  # when its starts so far would be over at an even pace
+
+
+class DueJob(NamedTuple):
+    """A row of a backlog."""
+
+    row_key: bytes
+    id: str
+    nonce: bytes
+    ready_at: float
+    version: bytes
+    priority: int
+    due_at: float
+    ready_key: bytes  # of its row among the jobs that are ready to run
+
+
+class Turn(NamedTuple):
+    """A queue that can start a job. Of those with one priority, the earliest goes first."""
+
+    flow: str
+    version: bytes
+    key: str
+    priority: int
+    at: float
+
+    @property
+    def row_key(self) -> bytes:
+        """The key of its row."""
+        rank = keys.priority(self.priority) + keys.time(self.at) + keys.text(self.key)
+        return keys.lane(self.flow, self.version, keys.TURNS) + rank
+
+
+class KeyQueue:
+    """A queue as one snapshot shows it, and the changes that follow from that."""
+
+    def __init__(self, flow: str, key: str, rows: Sequence[Sequence[Row]], now: float) -> None:
+        own, backlog, places = rows
+        self.flow = flow
+        self.key = key
+        self.admitted: list[DueJob] = []
+        self.turn: Turn | None = None
+        self._row_version = own[0].stamp if own else ABSENT
+        self._before = QueueState.of(own[0].value) if own else QueueState()
+        self._state = replace(self._before)
+        self._backlog = [DueJob(row.key, *unpack(row.value)[:7]) for row in backlog]
+        self._places = len(places)
+        self._now = now
+
+    @staticmethod
+    def ranges(flow: str, key: str, jobs: int, limits: KeyLimits) -> list[Range]:
+        """Return what to read in order to admit so many jobs."""
+        return [
+            keys.only(keys.key_queue(flow, key)),
+            keys.under(keys.backlog(flow, key), jobs + 1),
+            keys.under(keys.places(flow, key), limits.places or 1),
+        ]
+
+    def admit(self, jobs: int, version: bytes, limits: KeyLimits) -> None:
+        """Admit up to so many of the first jobs, if they have a version and one priority."""
+        state = self._state
+        # Without a row, the guard could hold although the queue has been used in the meantime.
+        for job in self._backlog[:jobs] if self._row_version != ABSENT else ():
+            is_alike = (job.version, job.priority) == (version, self._backlog[0].priority)
+            if not is_alike or self._held_by(limits) is not None:
+                break
+            self.admitted.append(job)
+            self._places += 1
+            state.served_at = self._now
+            if limits.rate is not None:
+                state.paced_until = max(state.paced_until, self._now) + limits.rate.distance_s
+        self._plan_next(limits)
+
+    def _held_by(self, limits: KeyLimits) -> str | None:
+        if self._places >= (limits.places or math.inf):
+            return "key_concurrency"
+        if limits.rate is not None and self._state.paced_until - limits.rate.burst_s > self._now:
+            return "key_rate"
+        return None
+
+    def _plan_next(self, limits: KeyLimits) -> None:
+        state = self._state
+        rest = self._backlog[len(self.admitted) :]
+        state.held_by = self._held_by(limits) if rest else None
+        state.next_row = None
+        if not rest and state.paced_until > self._now:
+            state.next_row = keys.timed_notice(state.paced_until, self.flow, self.key)
+        elif state.held_by == "key_rate" and limits.rate is not None:
+            due = state.paced_until - limits.rate.burst_s
+            state.next_row = keys.timed_notice(due, self.flow, self.key)
+        elif rest and state.held_by is None:
+            first = rest[0]
+            at = max(first.due_at, state.served_at)
+            self.turn = Turn(self.flow, first.version, self.key, first.priority, at)
+            state.next_row = self.turn.row_key
+
+    def writes(self, seen: Sequence[Row], row_version: int) -> list[Write]:
+        """Return the writes of the changes. They delete the notices and turns that were `seen`
+        before the snapshot. The queue's row is written even if it is unchanged, so that no decision
+        on an earlier snapshot can follow.
+        """
+        state = self._state
+        is_needed = state.next_row is not None or state.held_by is not None
+        if self._row_version == ABSENT and not is_needed:
+            return [Write(row.key, row.stamp, row_version, None) for row in seen]
+        puts = []
+        if state.next_row is not None:
+            value = pack(self.flow, self.key) if self.turn is None else pack(*self.turn)
+            puts.append((state.next_row, value))
+        outdated = {self._before.next_row, *(row.key for row in seen)} - {state.next_row}
+        deletes = sorted(key for key in outdated if key is not None)
+        for job in self.admitted:
+            place = self.place_of(job)
+            puts.append((place, pack(job.id, job.nonce)))
+            puts.append((job.ready_key, pack(job.id, job.nonce, job.ready_at, self.flow, self.key)))
+            deletes.append(job.row_key)
+        own = keys.key_queue(self.flow, self.key)
+        value_or_none = state.packed() if is_needed else None
+        return [
+            Write(
+                own, self._row_version, row_version, value_or_none, [*dict(puts).items()], deletes
+            )
+        ]
+
+    def place_of(self, job: DueJob) -> bytes:
+        """Return the key of a job's place."""
+        return keys.places(self.flow, self.key) + job.nonce
