@@ -7,9 +7,12 @@ from typing import Any
 
 from holon_actors.durable.codec import names_in, values
 from holon_actors.durable.replay.compiling import compiled
+from holon_actors.durable.replay.same_flows import is_same_flow
 from holon_actors.durable.rows import Head, Peers, keys
+from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.combinators.waiting import ChildBody
+from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.requirements import labels_of, stages_of
 from holon_actors.serving.catalog import Catalog, Flows
 
@@ -23,6 +26,9 @@ class Registry:
 
     The flows that registered ones start as children are *fallbacks*: the engine runs them while no
     engine has them registered.
+
+    A job has only the name and the version of its flow, so these stand for one flow: the registered
+    one, or else the first child.
     """
 
     def __init__(self, flows: Flows = (), labels: Iterable[str] = ()) -> None:
@@ -31,7 +37,9 @@ class Registry:
         self.missing_labels: dict[str, list[str]] = {}  # the labels that the engine lacks, by flow
         self.on_change: Callable[[], None] = lambda: None
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
-        self._fallbacks: dict[str, AnyFlow] = {}
+        self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}
+        self._known: dict[tuple[str, str | None], AnyFlow] = {}  # also those that lack labels
+        self._aliases: dict[str, AnyFlow | None] = {}  # None if several flows have the name
         self._names: dict[AnyFlow, str] = {}
         for served in self.catalog:
             self._take(served.name, served.flow)
@@ -43,6 +51,26 @@ class Registry:
             self._take(served.name, served.flow)
             self.on_change()
 
+    def add_alias(self, flow: AnyFlow) -> None:
+        """Register a flow under its own name too, by which clients submit it, unless a different
+        flow has that name.
+        """
+        name = flow.meta.name
+        if name not in self._aliases and name not in self.catalog.names:
+            self._aliases[name] = flow
+            self.add(name, flow)
+            return
+        first = self._aliases.get(name)
+        if first is None or first.meta.version != flow.meta.version or is_same_flow(first, flow):
+            return
+        if self.catalog.find(name).flow is not first:  # a later version has the name for itself
+            return
+        self._aliases[name] = None
+        self.catalog.remove(name)
+        self._runnable.pop(name, None)
+        self.missing_labels.pop(name, None)
+        self.on_change()
+
     def adopt(self, flow: AnyFlow, spare_name: str) -> str:
         """Return the name of a schedule's flow, which is registered unless it or its function is. A
         flow without a name gets `spare_name`.
@@ -52,7 +80,8 @@ class Registry:
             if each.flow is flow:
                 return each.name
         for each in self.catalog if function is not None and not flow.body.parts else ():
-            if each.flow.body.wrapped_function is function and each.flow.meta == flow.meta:
+            is_copy = each.flow.body.wrapped_function is function and not each.flow.body.parts
+            if is_copy and each.flow.meta == flow.meta:
                 return each.name
         name = spare_name if flow.meta.name in (flow.body.kind, "<lambda>") else flow.meta.name
         self.add(name, flow)
@@ -62,6 +91,7 @@ class Registry:
         compiled(flow)
         values.allow_flow(flow)
         self._names.setdefault(flow, name)
+        self._known[name, flow.meta.version] = flow
         if missing_labels := _own_labels(flow) - self.labels:
             self.missing_labels[name] = sorted(missing_labels)
         else:
@@ -84,8 +114,19 @@ class Registry:
 
     def add_fallback(self, flow: AnyFlow) -> None:
         """Run jobs of a flow while no engine has it registered."""
-        if _own_labels(flow) <= self.labels:
-            self._fallbacks.setdefault(flow.meta.name, flow)
+        name, version = flow.meta.name, flow.meta.version
+        known = self._known.setdefault((name, version), flow)
+        if _own_labels(known) <= self.labels:
+            self._fallbacks.setdefault(name, {}).setdefault(version, known)
+
+    def check_name(self, flow: AnyFlow) -> None:
+        """Raise `ConfigError` if a job with the flow's name and version would run another flow."""
+        name = flow.meta.name
+        if not is_same_flow(self._known.get((name, flow.meta.version), flow), flow):
+            raise ConfigError(
+                f"two different flows have the name {name!r}, so a job of one would run the other:"
+                " give each its own with flow(..., name=...), or pass what differs as input"
+            )
 
     @property
     def flow_versions(self) -> list[list[Any]]:
@@ -101,9 +142,21 @@ class Registry:
         """Return whether no flow is registered under a name."""
         return name not in self._runnable and name not in self.missing_labels
 
-    def name_of(self, flow: object) -> str | None:
+    def registered_name(self, flow: AnyFlow) -> str | None:
         """Return the name under which a flow is registered."""
-        return self._names.get(flow) if isinstance(flow, Flow) else None
+        return self._names.get(flow)
+
+    def name_of(self, flow: object) -> str | None:
+        """Return the name for a new job of a flow or function, or None for its own. Raises
+        `ConfigError` if that is the name of another flow.
+        """
+        if not callable(flow):
+            return None
+        made = to_flow(flow)
+        name = self.registered_name(made)
+        if name is None:
+            self.check_name(made)
+        return name
 
     def flow_of(self, head: Head, peers: Peers) -> AnyFlow | None:
         """Return the flow on which a job runs here, or None if it is for another engine."""
@@ -113,9 +166,16 @@ class Registry:
         """Like `flow_of`, for a name and the version of a key."""
         versions = self._runnable.get(name)
         if versions is None:
-            return None if peers.has(name) else self._fallbacks.get(name)
+            return None if peers.has(name) else self._fallback_for(name, version)
         at = peers.version_for(name, version, list(versions))
         return None if at is None else list(versions.values())[at]
+
+    def _fallback_for(self, name: str, version: bytes) -> AnyFlow | None:
+        versions = self._fallbacks.get(name, {})
+        for each, flow in versions.items():
+            if keys.version(each, is_any=False) == version:
+                return flow
+        return next(iter(versions.values()), None)
 
 
 def _own_labels(flow: AnyFlow) -> frozenset[str]:

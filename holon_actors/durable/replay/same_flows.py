@@ -1,0 +1,109 @@
+"""Decides whether two flows of one name are the same flow.
+
+A durable function may build a flow again for each call, and a module may be reloaded, so identity
+is too strict. Flows are the same if they have the same functions, with equal captured values, in
+the same composition. Their options do not count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from types import CellType, CodeType, FunctionType, ModuleType
+from typing import Any
+
+from holon_actors.flows import Flow
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.resources import Resource
+
+__all__ = ["is_same_flow"]
+
+_PLAIN = (str, bytes, int, bool, type(None))
+
+
+def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
+    """Return whether either flow may run in place of the other. Objects whose state cannot be read,
+    such as connections, are equal only to themselves.
+    """
+    pending: list[tuple[Any, Any]] = [(first.body, second.body)]
+    seen: dict[tuple[int, int], object] = {}  # holds the pairs, so that their ids stay in use
+    while pending:
+        one, other = pair = pending.pop()
+        if one is other or (id(one), id(other)) in seen or _is_redefined(one, other):
+            continue
+        if type(one).__qualname__ != type(other).__qualname__:
+            return False
+        if type(one) in _PLAIN:
+            if one != other:
+                return False
+            continue
+        seen[id(one), id(other)] = pair
+        try:
+            pending += zip(_parts_of(one), _parts_of(other), strict=True)
+        except Exception:  # noqa: BLE001  # their sizes differ, or an object hides its state
+            return False
+    return True
+
+
+def _is_redefined(one: object, other: object) -> bool:
+    """Return whether they are two definitions of one global function, as after a reload."""
+    if not isinstance(one, FunctionType) or not isinstance(other, FunctionType):
+        return False
+    is_global = "<" not in one.__code__.co_qualname
+    return is_global and one.__code__ is not other.__code__ and _place_of(one) == _place_of(other)
+
+
+def _place_of(function: FunctionType) -> tuple[object, str]:
+    module = function.__globals__
+    return module.get("__file__") or module.get("__name__"), function.__code__.co_qualname
+
+
+def _parts_of(value: Any) -> list[Any]:
+    """Return the values that make up a value."""
+    parts: list[Any]
+    match value:
+        case Flow():
+            parts = [value.meta.name, value.body]
+        case FunctionBody():
+            parts = [value.function]
+        case Resource():
+            parts = [value.function]
+        case FunctionType():
+            defaults = value.__defaults__, value.__kwdefaults__
+            parts = [_place_of(value), value.__code__, defaults, value.__closure__]
+        case CodeType():
+            parts = [value.co_code, value.co_consts, value.co_names]
+        case CellType():
+            parts = [] if value == CellType() else [value.cell_contents]
+        case type():
+            parts = [value.__module__, value.__qualname__, _local_members(value)]
+        case ModuleType():
+            parts = [value.__name__]
+        case _:
+            parts = _state_of(value)
+    return parts
+
+
+def _local_members(cls: type) -> list[Any]:
+    """Return the methods and constants of a class that a function has defined."""
+    members = vars(cls).items() if "<locals>" in cls.__qualname__ else ()
+    return [
+        (name, member)
+        for name, member in members
+        if isinstance(member, FunctionType) or (type(member) in _PLAIN and name[:2] != "__")
+    ]
+
+
+def _state_of(value: Any) -> list[Any]:
+    """Return the items of a container, or what `copy` would build an object from."""
+    if type(value) in (tuple, list):
+        return list(value)
+    if type(value) is dict:
+        return list(value.items())
+    if type(value) in (set, frozenset):
+        return sorted(value, key=repr)
+    if type(value) in (float, complex):
+        return [repr(value)]
+    state = value.__reduce_ex__(4)
+    if isinstance(state, str):  # the name of a global
+        return [state, getattr(value, "__module__", None), getattr(value, "__wrapped__", None)]
+    return [list(each) if isinstance(each, Iterator) else each for each in state]

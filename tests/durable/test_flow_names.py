@@ -1,0 +1,198 @@
+"""Different flows with one name, and equal flows that are built several times."""
+
+import runpy
+import threading
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial, wraps
+
+import pytest
+
+from holon_actors import ConfigError, flow, flows
+from holon_actors.durable import DurableEngine, Schedule
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.replay.same_flows import is_same_flow
+from holon_actors.durable.rows import Peers, keys
+from tests.durable.kit import durable, simulated
+
+CONFLICT = "two different flows have the name 'scale'"
+
+
+def scaling(factor, **options):
+    async def scale(x: int) -> int:
+        return x * factor
+
+    return flow(scale, **options)
+
+
+async def double(x: int) -> int:
+    return 2 * x
+
+
+@dataclass
+class Scaler:
+    factor: int
+
+    def scale(self, x):
+        return x * self.factor
+
+
+def by_default(factor):
+    return flow(lambda x, factor=factor: x * factor)
+
+
+def by_decorator(factor):
+    @wraps(double)
+    async def wrapper(x):
+        return factor * await double(x)
+
+    return flow(wrapper)
+
+
+def by_class(factor):
+    class Scale:
+        def __call__(self, x):
+            return x * factor
+
+    return flow(Scale())
+
+
+def by_recursion(factor):
+    def scale(x):
+        return factor + scale(x - 1) if x else 0
+
+    return flow(scale)
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        scaling,
+        by_default,
+        by_decorator,
+        by_class,
+        by_recursion,
+        lambda n: scaling({"rates": [n, {n}, float("nan"), datetime(2026, 1, n)]}),
+        lambda n: flow(Scaler(n).scale),
+        lambda n: flow(partial(pow, n)),
+        lambda n: flow(double) | scaling(n, max_concurrency=1),
+        lambda n: flows.timeout(double, n),
+        lambda n: flows.retry(flows.memoize(scaling(n))).map(),
+        lambda n: flow((lambda x: x + 1) if n == 2 else (lambda x: x - 1)),
+    ],
+)
+def test_flows_are_the_same_if_their_code_and_their_values_are(build):
+    assert is_same_flow(build(2), build(2))
+    assert not is_same_flow(build(2), build(3))
+
+
+def test_an_object_that_hides_its_state_equals_only_itself():
+    lock = threading.Lock()
+    assert is_same_flow(scaling(lock), scaling(lock))
+    assert not is_same_flow(scaling(lock), scaling(threading.Lock()))
+
+
+MODULE = """
+from holon_actors import flow, needs, resource
+
+@resource
+def rate(): return 2
+
+class Unit: pass
+
+@flow
+def plain(x): return x + {added}
+
+def make(unit):
+    def nested(x, rate=needs(rate)): return plain(x), unit
+    return flow(nested)
+
+composed = flow(plain | make(Unit()), name="composed")
+"""
+
+
+def test_a_module_that_is_loaded_again_has_the_same_flows(tmp_path):
+    def load(name, added):
+        (tmp_path / name).write_text("\n" * added + MODULE.format(added=added))
+        return runpy.run_path(str(tmp_path / name))
+
+    first, again, other = load("a.py", 1), load("a.py", 2), load("b.py", 2)
+    for name in ("plain", "composed"):
+        assert is_same_flow(first[name], again[name])
+        assert not is_same_flow(again[name], other[name])
+
+
+@simulated
+async def test_a_job_may_build_its_children_for_each_call(world):
+    @durable
+    async def job(x):
+        for _ in range(2):
+            x = await flows.child(double)(x)
+            x = await flows.child(scaling(3))(x)
+            x = await flows.child(flow(flow(double) | scaling(5), name="both"))(x)
+        return x
+
+    await world.start(job, double)
+    assert [await world.client.execute("job", x) for x in (1, 2)] == [3600, 7200]
+
+
+@pytest.mark.parametrize("known_as", ["child", "registered", "scheduled"])
+@simulated
+async def test_a_child_with_the_name_of_another_flow_fails_its_parent(world, known_as):
+    @durable
+    async def job(x):
+        return [await flows.child(scaling(factor))(x) for factor in (2, 3)]
+
+    registered = [scaling(2)] if known_as == "registered" else []
+    schedules = [Schedule(scaling(2), every="1d", input=1)] if known_as == "scheduled" else []
+    await world.start(job, *registered, schedules=schedules)
+    with pytest.raises(ConfigError, match=CONFLICT):
+        await world.client.execute("job", 1)
+    assert len(await world.client.jobs(flow="scale")) == 1
+
+
+@simulated
+async def test_a_parent_can_be_resumed_once_its_children_have_names_of_their_own(world):
+    def version(name):
+        return flow(flows.child(scaling(2)) | flows.child(scaling(3, name=name)), name="job")
+
+    node = await world.start(version("scale"))
+    job = await world.client.submit("job", 1)
+    await world.until(job, "failed")
+    await world.replace(node, version("triple"))
+    assert await (await world.client.resume(job.id, force=True)) == 6
+
+
+@simulated
+async def test_each_version_of_an_unregistered_child_runs_its_own_code(world):
+    old, new = scaling(2, version="1"), scaling(3, version="2")
+    await world.start(flow(flows.child(old) | flows.child(new), name="job"))
+    assert await world.client.execute("job", 1) == 6
+
+
+@simulated
+async def test_an_engine_rejects_a_flow_with_the_name_of_one_that_it_has(world):
+    engine = world.engines[await world.start(scaling(2))]
+    for other in (scaling(3), scaling(3).body.function):
+        with pytest.raises(ConfigError, match=CONFLICT):
+            await engine.submit(other, 1)
+    assert await engine.execute(scaling(2), 1) == 2
+
+
+def test_schedules_cannot_have_different_flows_of_one_name():
+    first, second = (Schedule(scaling(n), every="1d", name=str(n), input=1) for n in (2, 3))
+    with pytest.raises(ConfigError, match="'scale'"):
+        DurableEngine(":memory:", schedules=[first, second])
+    with pytest.raises(ConfigError, match="'scale'"):
+        DurableEngine(":memory:", flows=[first.flow], schedules=[second])
+
+
+def test_a_name_that_several_served_flows_have_stands_for_none_of_them():
+    registry, any_version = Registry(), keys.version(None, is_any=True)
+    found = []
+    for name, factor in [("double", 2), ("twice", 2), ("triple", 3), ("again", 2)]:
+        served = scaling(factor)
+        registry.add(name, served)
+        registry.add_alias(served)
+        found.append(registry.flow_for("scale", any_version, Peers()) is not None)
+    assert found == [True, True, False, False]
