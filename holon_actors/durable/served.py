@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
@@ -151,12 +151,11 @@ class ServedJobs:
             flow = served.flow
             compiled(flow)
             values.allow_flow(flow)
-            name = self._names.get(flow) or registry.name_of(flow) or served.name
+            name = self._names.get(flow) or registry.registered_name(flow) or served.name
             if not only_submits:
                 registry.add(name, flow)
-                own = flow.meta.name  # by which clients submit the flow
-                if not goes_by_kind(flow) and own not in registry.catalog.names:
-                    registry.add(own, flow)
+                if not goes_by_kind(flow):
+                    registry.add_alias(flow)
             self._names[flow] = name
             self._flows.setdefault(name, {})[flow.meta.version] = flow
             added.append(flow)
@@ -230,17 +229,17 @@ class ServedJobs:
             wrong = FlowInputError(served.name, None, str(error))
             return Answer(Code.INVALID_INPUT, error=wrong)
         job.head.priority = level_of(call.priority)
-        head = await self._store_job(call, job)
+        head = await self._store_job(call, job, flow)
         if isinstance(head, Answer):
             return head
-        state = JobState(job_id, head.flow, flow, head.status)
+        state = JobState(head.id, head.flow, flow, head.status)
         if wait_s or head.status in FINISHED:
             state = await self._waited(state, wait_s or _RETRY_S)
         if call.job_wait is not None:
             return Answer(Code.OK, state)
         return state.answer or self._unfinished(call, state)
 
-    async def _store_job(self, call: Call, job: NewJob) -> Head | Answer:
+    async def _store_job(self, call: Call, job: NewJob, flow: AnyFlow) -> Head | Answer:
         """Return the stored job's row, or the error. A write may be applied after its caller
         has got an error, so a call that cannot name its job again writes nothing during an outage.
         """
@@ -255,12 +254,38 @@ class ServedJobs:
                 while not is_named and jobs.runner is not None and jobs.connection.failure:  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
                 may_repeat = is_named
+                if call.idempotency_key == job_id:
+                    return await self._create_for_key(job, flow)
                 return await jobs.create(job, 0.0, None)
         except errors.KeyReused:
             return Answer(Code.KEY_REUSED, error=errors.KeyReused(call.idempotency_key or job_id))
         except (errors.StoreUnavailable, ConfigError) as error:
             _log.warning("%s", error)
             return _unavailable(None if may_repeat else job_id)
+
+    async def _create_for_key(self, job: NewJob, flow: AnyFlow) -> Head:
+        """Store the job of a record with a key. The key is its id, unless another flow's job has
+        that: several groups may read the record. The id is then derived from the flow and the key.
+        """
+        jobs = self.durable._jobs
+        key = job.head.id
+        derived = job_id_of("record", job.head.flow, key)
+        while True:
+            # The job with the derived id may outlive the one that has the key.
+            of_key, of_derived = await jobs.connection.get([keys.head(key), keys.head(derived)])
+            holder = None if of_key is None else Head.of(of_key.value)
+            if of_derived is not None or (holder and not self._is_job_of(holder, job, flow)):
+                return await jobs.create(
+                    NewJob(replace(job.head, id=derived), job.given), 0.0, None
+                )
+            try:
+                return await jobs.create(job, 0.0, None)
+            except errors.KeyReused:
+                if holder is not None:
+                    raise
+
+    def _is_job_of(self, head: Head, job: NewJob, flow: AnyFlow) -> bool:
+        return head.flow == job.head.flow or self._flow_of(head) is flow
 
     async def _waited(self, state: JobState, wait_s: float) -> JobState:
         """Return a job when it has finished or paused, or as it was if that takes too long."""

@@ -91,3 +91,17 @@ async def test_a_stop_before_the_job_is_stored_leaves_the_entry_pending(
         await began.wait()
         assert await running.drain(0.0) == 1
     assert (await client.xpending(stream, "g"))["pending"] == 1
+
+
+async def test_groups_with_one_store_each_get_a_job_for_a_key(redis_url, client):
+    stream, engine = uuid4().hex, DurableEngine(":memory:")
+    bill = flow(flows.sleep(0) | flows.identity, name="bill", durable=True)
+    for _ in range(2):
+        await client.xadd(stream, {"data": "1", "idempotency-key": "order-1"})
+    known = {"url": redis_url, "stream": stream, "group": "billing"}
+    async with (
+        consumer(redis_url, stream, engine) as shipping,
+        RedisStreamConsumer(flow=bill, store=engine, **known) as billing,
+    ):
+        await until(lambda: shipping.counts["done"] == billing.counts["done"] == 2)
+        assert [len(await engine.jobs(flow=name)) for name in ("bill", "ship")] == [1, 1]
