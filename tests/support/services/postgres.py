@@ -67,6 +67,7 @@ class PostgresServer(_Server):
     def __init__(self, folder: Path, *settings: str) -> None:
         super().__init__(folder)
         postgres = _program("postgres", "postgresql")
+        self.programs = postgres.parent
         data = folder / "data"
         initdb = [postgres.with_name("initdb"), "-D", data, "-U", USER, "-A", "scram-sha-256"]
         initdb += ["--pwfile", self._write("password", PASSWORD), "-N", "-E", "UTF8", "--locale=C"]
