@@ -145,6 +145,13 @@ async def test_removing_a_finished_sleep_does_not_end_a_later_one(world):
         ([1, "a", 100], [7, 1, "a", 100], 108),
         ([100, "a", 100], [7, "a", 100], 200),
         ([1, "a", 100], [100, "a", 7], 101),
+        (["a", 100], [7, "a", 50], 107),
+        (["a", 100], [7, "a", 500, 20], 127),
+        (["a", 100], [7, 8, "a", 100], 115),
+        (["a", "a", 100], [7, "a", 8, "a", 50], 115),
+        ([1, "a", 100], [7, 1, "a", 50], 108),
+        ([1, "a", 100], ["a", 50], 101),
+        (["a", 100], ["a", 50, 20, 100], 220),
     ],
 )
 @simulated
@@ -161,6 +168,23 @@ async def test_a_sleep_that_has_started_keeps_its_end_when_others_change(
     await world.replace(node, version(after))
     await job
     assert ends_at <= world.sim.time() < ends_at + 2
+
+
+@pytest.mark.parametrize("restart_at", [50, 103, 110])
+@simulated
+async def test_added_and_changed_sleeps_keep_their_ends_after_another_restart(world, restart_at):
+    step = world.step("a")
+    changed = flow(flows.sleep(7) | flows.sleep(8) | step | flows.sleep(50), name="job")
+    node = await world.start(flow(step | flows.sleep(100), name="job"))
+    job = await world.client.submit("job", 1)
+    await asyncio.sleep(5)
+    await world.stop(node)
+    node = await world.start(changed)
+    await asyncio.sleep(restart_at - world.sim.time())
+    await world.stop(node)
+    await world.start(changed)
+    await job
+    assert 115 <= world.sim.time() < 117
 
 
 @simulated

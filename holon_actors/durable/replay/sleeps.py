@@ -44,11 +44,24 @@ class _Taken(NamedTuple):
     record: Record
     by: Call
     added: Any  # the body of the first sleep that has taken another's record
+    is_latest: bool = True  # no other sleep has followed
+    is_early: bool = False  # a step has followed that had finished before the record started
+
+    def belongs_to(self, call: Call) -> bool:
+        """Return whether the record was that of a later sleep."""
+        has_its_length = self.is_latest and _length_of(self.record) == call.subject.length
+        return self.by.future.done() and (self.is_early or has_its_length)
+
+    def after_step(self, record: Record) -> _Taken:
+        """Return what is known once the code has requested an earlier record."""
+        had_finished = record.order is not None and record.order < self.record.seq
+        return self._replace(is_early=True) if had_finished and self.by.future.done() else self
 
 
 class AddedSleeps:
     """An added sleep takes the record of the next one, as it looks like a change of its duration.
-    When that one follows after all, it waits for the time of the added one instead.
+    When that one follows after all, it waits for the time of the added one instead. It is
+    recognized by its length, or by the steps that came before it.
     """
 
     def __init__(self) -> None:
@@ -62,11 +75,15 @@ class AddedSleeps:
         taken = self._taken.pop(place, None)
         if call.kind != "sleep":
             if taken is not None and record is not None and record.seq < taken.record.seq:
-                self._taken[place] = taken
+                self._taken[place] = taken.after_step(record)
             return
         body = call.subject
-        if taken is not None and taken.by.future.done() and _length_of(taken.record) == body.length:
-            body = taken.added
+        if taken is not None:
+            added = taken.added
+            if taken.belongs_to(call):
+                body, added = added, body
+            # If more of the earlier steps follow, this sleep was added too.
+            self._taken[place] = _Taken(taken.record, taken.by, added, is_latest=False)
         if record is None:
             call.subject = _Replaced(body.seconds, body.until, call.subject.length)
         elif _length_of(record) != call.subject.length:
