@@ -83,8 +83,16 @@ class Children:
         return record.status == "waiting"
 
     def launch(self, call: Call) -> None:
-        """Store the child job of a call, unless it exists."""
+        """Store the child job of a call, unless it exists. The call fails if its flow has the name
+        of another one.
+        """
         run = self._run
+        try:
+            self._services.registry.check_name(call.subject)
+        except ConfigError as error:
+            self._waits.remove(call)
+            self._journal.fail(self._journal.start_attempt(call, "running"), error)
+            return
         is_new = call not in self._waits.calls
         job_id = self._new_id(call) if is_new or call.record is None else call.record.child
         assert job_id is not None

@@ -137,6 +137,8 @@ class Operations:
                 self._launch_step(call)
             elif call.kind == "child" and not (call.record and call.record.has_result):
                 self.children.launch(call)
+                if call.record and call.record.has_result:
+                    self.results.append(call)
             else:
                 self.accept(call)
         return bool(calls)

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import count
 from zoneinfo import ZoneInfo
 
-from cronsim import CronSim
+from holon_actors.durable.rows.cron_moments import moments_after
 
 __all__ = ["SECOND", "Times", "job_id_of", "moment_of", "schedule_of", "time_of"]
 
@@ -69,7 +69,7 @@ class Times:
         if self.every is not None:
             yield from count((time // self.every + 1) * self.every, self.every)
             return
-        for moment in CronSim(self.expression, moment_of(time, self.zone)):
+        for moment in moments_after(self.expression, moment_of(time, self.zone)):
             # From the second pass of a repeated hour, `cronsim` may return a time of the first.
             if (found := round(moment.timestamp()) * SECOND) > time:
                 yield (time := found)
