@@ -204,7 +204,7 @@ def _code_in(flow: AnyFlow) -> str | None:
 
 def _function_text(function: Any) -> str:
     code = getattr(function, "__code__", None)
-    if code is None:
+    if code is None or isinstance(function, Flow):
         return f"a {type(function).__name__} object"
     what = "the lambda" if code.co_name == "<lambda>" else f"the function {code.co_qualname}"
     return f"{what} at {code.co_filename}, line {code.co_firstlineno},"

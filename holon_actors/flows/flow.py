@@ -96,6 +96,8 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         facts["_direct"] = body.callable_as(self.label) if isinstance(body, FunctionBody) else None
         if body.wrapped_function is not None:
             facts.update(_function_attributes(body.wrapped_function))
+        if body.is_async:
+            facts.setdefault("__name__", self.label)  # `inspect` requires it of a function
 
     @cached_property
     def meta(self) -> FlowMeta:
@@ -291,8 +293,18 @@ class SyncFlow(Flow[In, Out]):
         def throttle(self, seconds: float) -> AsyncFlow[In, Out]: ...
 
 
+async def _async_call(*args: Any, **kwargs: Any) -> Any:
+    """Has the code that `inspect` sees in an async flow."""
+
+
 class AsyncFlow(Flow[In, Out]):
-    """A flow that returns an awaitable of its result."""
+    """A flow that returns an awaitable of its result. It counts as a coroutine function."""
+
+    if not TYPE_CHECKING:
+        # `iscoroutinefunction` reads the flags of any callable with the attributes of a function.
+        # Python 3.11 has no `markcoroutinefunction`, and `wraps` would copy its mark to a sync one.
+        __code__ = _async_call.__code__
+        __defaults__ = __kwdefaults__ = __closure__ = None
 
     if TYPE_CHECKING:
 
