@@ -38,6 +38,7 @@ class CallArguments:
     """The arguments of a direct call such as `pipeline(5, y=3)`, for the first stage."""
 
     __slots__ = ("args", "kwargs")
+    __match_args__ = ("args", "kwargs")  # `with_lists` looks into these
 
     def __init__(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         self.args = args

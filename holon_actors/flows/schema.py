@@ -42,6 +42,7 @@ class ExternalInput:
     """
 
     __slots__ = ("value",)
+    __match_args__ = ("value",)  # `with_lists` looks into it
 
     def __init__(self, value: Any) -> None:
         self.value = value

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.typed_values.arrays import with_arrays
 from holon_actors.typed_values.compact_dates import with_compact_dates
+from holon_actors.typed_values.iterables import with_collections
 from holon_actors.typed_values.typed_dicts import make_checkable
 from holon_actors.typed_values.undeclared_keys import with_undeclared_keys
 
@@ -37,10 +38,15 @@ def check_of(hint: Any, *, keep_undeclared: bool = False, by_name: bool = False)
         schema = with_undeclared_keys(schema)
     if by_name:
         schema = _without_aliases(schema)
+    schema = with_collections(schema, hint)
     # That of the adapter itself only adds a call to this one.
     own = adapter.validator.validate_python
-    check = own if schema is adapter.core_schema else _validator(schema)
-    return _or_as_json(check, adapter) if _is_strict(adapter.core_schema) else check
+    check = own if schema is adapter.core_schema else _validator(schema).validate_python
+    if not _is_strict(adapter.core_schema):
+        return check
+    of_json = with_collections(adapter.core_schema, hint, for_json=True)
+    validator = adapter.validator if of_json is adapter.core_schema else _validator(of_json)
+    return _or_as_json(check, validator.validate_json)
 
 
 def _without_aliases(schema: Any) -> Any:
@@ -65,7 +71,7 @@ def _is_strict(schema: Any) -> bool:
     return schema.get("strict") is True or any(map(_is_strict, parts))
 
 
-def _or_as_json(check: Check, adapter: TypeAdapter[Any]) -> Check:
+def _or_as_json(check: Check, check_json: Check) -> Check:
     """Return a check of a strict type that also takes its JSON form, where a date is a string."""
 
     def check_both(value: Any) -> Any:
@@ -76,7 +82,7 @@ def _or_as_json(check: Check, adapter: TypeAdapter[Any]) -> Check:
                 text = json.dumps(value, allow_nan=False, default=_json_form)
             except (TypeError, ValueError, RecursionError):
                 raise error from None
-        return adapter.validator.validate_json(text)
+        return check_json(text)
 
     return check_both
 
@@ -131,11 +137,11 @@ def _complete(adapter: TypeAdapter[Any]) -> TypeAdapter[Any] | None:
     return adapter
 
 
-def _validator(schema: Any) -> Check:
+def _validator(schema: Any) -> Any:
     from pydantic_core import SchemaValidator  # noqa: PLC0415
 
     try:
         # Without this, a model is checked by the validator that it was defined with.
-        return SchemaValidator(schema, _use_prebuilt=False).validate_python
+        return SchemaValidator(schema, _use_prebuilt=False)
     except TypeError:  # older versions
-        return SchemaValidator(schema).validate_python
+        return SchemaValidator(schema)

@@ -32,6 +32,7 @@ from holon_actors.typed_values.served_values import (
     without_marked,
 )
 from holon_actors.typed_values.to_json import in_order, plain
+from holon_actors.util.lazy_items import makes_iterators, with_lists
 
 __all__ = ["ResultEncoder"]
 
@@ -48,6 +49,7 @@ class ResultEncoder:
         self._schema = None if hint is Any else core_schema_of(_with_known_containers(hint))
         rules = None if self._schema is None else ResultRules(self._schema, _untyped_text)
         self._rules = rules if rules is not None and rules.needs_pydantic else None
+        self._has_iterables = makes_iterators(self._schema)  # a result may be read twice
         if self._rules is not None:
             self._to_json = self._rules.serializer().to_json
             fitting = ResultFitting(self._rules.schema)
@@ -63,6 +65,8 @@ class ResultEncoder:
         rules = self._rules
         if rules is None:
             return _untyped_json(value)
+        if self._has_iterables:
+            value = with_lists(value)[0]
         try:
             if self._is_direct(value):
                 text: bytes = self._to_json(value, by_alias=True, warnings="error")
@@ -75,6 +79,8 @@ class ResultEncoder:
         """Return JSON values, with bytes, NaN and infinities as they are."""
         if self._rules is None:
             return _untyped(value)
+        if self._has_iterables:
+            value = with_lists(value)[0]
         serializer, has_bytes = self._for_values
         try:
             if self._is_direct(value):

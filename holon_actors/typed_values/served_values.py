@@ -16,6 +16,7 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.json_values import bytes_text
 from holon_actors.typed_values.json_walker import fields_of, json_walker
 from holon_actors.typed_values.to_json import plain
+from holon_actors.util.lazy_items import dump_model
 
 __all__ = [
     "json_key",
@@ -107,7 +108,7 @@ def _convert_other(value: Any) -> Any:
     if is_dataclass(value) and not isinstance(value, type):
         return fields_of(value)
     if _is_model(value):
-        dumped = _with_aliases(value, value.model_dump(mode="json"))
+        dumped = _with_aliases(value, dump_model(value, mode="json"))
         return dumped if type(dumped) is dict else _walk(dumped)
     return plain(value)
 
@@ -119,7 +120,7 @@ _walk = json_walker(
 
 def model_values(model: Any) -> Any:
     """Return the Python values of a pydantic model, by the names in its schema."""
-    return _with_aliases(model, model.model_dump(by_alias=False))
+    return _with_aliases(model, dump_model(model, by_alias=False))
 
 
 def _is_model(value: Any) -> bool:

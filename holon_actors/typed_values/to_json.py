@@ -24,6 +24,7 @@ from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import bytes_text
 from holon_actors.typed_values.json_walker import NoJsonForm, fields_of, json_walker
+from holon_actors.util.lazy_items import dump_model, is_lazy, with_lists
 
 __all__ = ["ResultNotJson", "dump_json", "in_order", "plain"]
 
@@ -135,7 +136,9 @@ def _by_method(value: Any) -> Any:
         if (table := _table(value)) is not None:
             return _instead(table)
         if callable(getattr(value, "model_dump", None)):
-            return _instead(value.model_dump(mode="json"))
+            return _instead(dump_model(value, mode="json"))
+        if is_lazy(type(value)) and (items := with_lists(value)[0]) is not value:
+            return items
         if callable(getattr(value, "unicode_string", None)):
             return str(value)
         if callable(getattr(value, "tolist", None)):

@@ -153,7 +153,15 @@ def _all(check: Check, values: Any) -> bool:
 def _elements(hint: Any, within: tuple[Any, ...]) -> Check:
     origin: Any = typing.get_origin(hint)
     check = _compile(typing.get_args(hint)[0], within)
+    if origin is collections.abc.Iterable:
+        return Check(frozenset(), lambda value: _is_iterable_of(check, value))
     return Check(frozenset(), lambda value: isinstance(value, origin) and _all(check, value))
+
+
+def _is_iterable_of(check: Check, value: Any) -> bool:
+    if isinstance(value, collections.abc.Iterator):  # a check would use it up
+        return True
+    return isinstance(value, collections.abc.Iterable) and _all(check, value)
 
 
 def _tuple(hint: Any, within: tuple[Any, ...]) -> Check:

@@ -16,6 +16,7 @@ import uuid
 from collections.abc import Callable, Iterator, MappingView
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from holon_actors.util.lazy_items import is_lazy
 from holon_transports.codec import _arrays, _zones
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._marks import PACKED, Code
@@ -25,12 +26,16 @@ from holon_transports.errors import CodecError
 if TYPE_CHECKING:
     from holon_transports.codec.encoder import Encoder
 
-__all__ = ["LOWERERS", "SIMPLE", "Lowerer", "lowerer_for"]
+__all__ = ["LOWERERS", "SIMPLE", "LazyItemsFound", "Lowerer", "lowerer_for"]
 
 Lowerer = Callable[["Encoder", Any, int], Any]
 
 # Types that are packed as they are. Not bytes: large ones are sent as separate buffers.
 SIMPLE = LEAVES - {bytes}
+
+
+class LazyItemsFound(Exception):
+    """A value has an iterator of pydantic. The encoder replaces it by a list, and starts again."""
 
 
 def _lower_all(encoder: Encoder, values: Any, left: int) -> list[Any]:
@@ -170,6 +175,8 @@ def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) 
         return _arrays.lower_scalar
     if issubclass(cls, type):
         return _refuse_class
+    if is_lazy(cls):
+        raise LazyItemsFound
     raise CodecError(_reason_against(cls))
 
 

@@ -16,6 +16,7 @@ from functools import cached_property
 from operator import attrgetter
 from typing import Any
 
+from holon_actors.util.lazy_items import has_lazy_fields, with_lists
 from holon_transports.codec import _models
 from holon_transports.codec._checks import ANYTHING, Check, check_of
 from holon_transports.codec._hints import resolved_hints
@@ -101,11 +102,24 @@ def shape_of(cls: type, name: str, *, whole: bool = False) -> Shape:
     if issubclass(cls, enum.Enum):
         return _enum(cls, name)
     if _models.is_model(cls):
-        return _model(cls, name)
+        return _building_lists(_model(cls, name))
     if _is_named_tuple(cls):
         return _named_tuple(cls, name)
     shape = _dataclass(cls, name)
-    return _with_later_fields(shape) if whole else shape
+    return _building_lists(_with_later_fields(shape) if whole else shape)
+
+
+def _building_lists(shape: Shape) -> Shape:
+    """Let a received list stay a list in a field of which pydantic would make an iterator."""
+    if not hasattr(shape.cls, "__pydantic_core_schema__"):
+        return shape
+
+    def build(values: dict[str, Any]) -> Any:
+        made = shape.build(values)
+        # Only now is the class sure to be complete.
+        return with_lists(made)[0] if has_lazy_fields(shape.cls) else made
+
+    return dataclasses.replace(shape, build=build, positional=False)
 
 
 def _is_named_tuple(cls: type) -> bool:

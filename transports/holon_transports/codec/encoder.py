@@ -13,8 +13,9 @@ from typing import Any, NamedTuple
 
 from msgpack import Packer
 
+from holon_actors.util.lazy_items import with_lists
 from holon_transports.codec._checks import LEAVES
-from holon_transports.codec._lowering import LOWERERS, SIMPLE, lowerer_for
+from holon_transports.codec._lowering import LOWERERS, SIMPLE, LazyItemsFound, lowerer_for
 from holon_transports.codec._marks import PACKED, Code
 from holon_transports.codec._shapes import Shape
 from holon_transports.codec.adapters import adapter_for, sent_name
@@ -111,12 +112,25 @@ class Encoder:
                 packed = b"".join((*self._new.values(), packed))
             if len(packed) > self._small_max or self.buffers:
                 self._check_size(len(packed), first_buffer)
+        except LazyItemsFound:
+            self._forget(first_buffer)
+            return self._pack_with_lists(header, value)
         except Exception as error:  # properties and hashes of a value may raise anything
             self._forget(first_buffer)
             raise _error_for(error, type(value)) from error
         if self._new:
             self._new.clear()
         return packed
+
+    def _pack_with_lists(self, header: tuple[Any, ...], value: object) -> bytes:
+        try:
+            listed, has_replaced = with_lists(value)
+        except Exception as error:  # validators and generators may raise anything
+            raise _error_for(error, type(value)) from error
+        if not has_replaced:
+            reason = "an iterator cannot be serialized: convert it with list()"
+            raise _error_for(CodecError(reason), type(value)) from None
+        return self.pack(header, listed)
 
     def _check_size(self, frame_size: int, first_buffer: int) -> None:
         if frame_size > self._frame_max:

@@ -126,7 +126,7 @@ def encode(
         return packed
     key = type(value), extensions, any_class, REGISTRY.generation
     encoder = _idle_encoders.pop(key, None) or _Encoder(extensions, any_class)
-    encoder.room = size_max
+    encoder.room = encoder.size_max = size_max
     try:
         data = encoder.definition + encoder.pack((), value)
     except CodecError:
@@ -229,7 +229,7 @@ class _Encoder(Encoder):
 
     def __init__(self, extensions: Extensions, any_class: bool) -> None:
         super().__init__(_LIMITS, buffer_min=sys.maxsize)
-        self.room = 0
+        self.room = self.size_max = 0
         self.definition = b""  # of the class of the previous value, which `pack` will not repeat
         self._extensions = extensions
         self._any_class = any_class
@@ -252,6 +252,10 @@ class _Encoder(Encoder):
         self._known[cls] = known._replace(take=take)
         self.definition = self._packer.pack(_objects_of(data)[0])
         return True
+
+    def _pack_with_lists(self, header: tuple[Any, ...], value: object) -> bytes:
+        self.room = self.size_max
+        return super()._pack_with_lists(header, value)
 
     def _use(self, size: int) -> None:
         self.room -= size

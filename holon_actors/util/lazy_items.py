@@ -1,0 +1,135 @@
+"""Replaces the iterators that pydantic keeps in `Iterable[...]` fields by lists.
+
+Pydantic validates the items of such a field only when they are read, so even a list that it was
+given can be read only once. This module reads them without using them up for anyone else.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import gc
+from collections import deque
+from collections.abc import Iterator
+from functools import lru_cache
+from itertools import chain, islice
+from operator import is_, length_hint
+from types import SimpleNamespace
+from typing import Any
+
+__all__ = ["dump_model", "has_lazy_fields", "is_lazy", "makes_iterators", "with_lists"]
+
+_ITEMS_MAX = 1_000_000  # of a generator, which may be endless
+_LAZY = ("ValidatorIterator", "SerializationIterator")
+_REWINDABLE: tuple[type, ...] = (type(iter([])), type(iter(())))
+_SIMPLE = frozenset({type(None), bool, int, float, str, bytes})
+
+
+def is_lazy(cls: type) -> bool:
+    """Return whether a class is one of pydantic's iterators."""
+    return cls.__name__ in _LAZY and cls.__module__.startswith("pydantic_core")
+
+
+@lru_cache(1024)
+def has_lazy_fields(cls: type) -> bool:
+    """Return whether pydantic's validation of a class makes iterators, at any depth."""
+    return makes_iterators(getattr(cls, "__pydantic_core_schema__", None))
+
+
+def makes_iterators(schema: Any) -> bool:
+    """Return whether a core schema of pydantic has an `Iterable` or a `Generator` in it."""
+    if type(schema) is dict:
+        parts = (part for key, part in schema.items() if key != "metadata" or "type" not in schema)
+        kind = schema.get("type")
+        return (type(kind) is str and kind == "generator") or any(map(makes_iterators, parts))
+    return type(schema) in (list, tuple) and any(map(makes_iterators, schema))
+
+
+def with_lists(value: Any) -> tuple[Any, bool]:
+    """Return a value with lists instead of pydantic's iterators, and whether any was replaced.
+
+    Objects, dicts and lists are changed in place, so that their owner can read the items again and
+    again. An iterator over a generator is replaced only in a field, where the list takes its place.
+    Raises `ValueError` for an invalid item, and what a generator raises.
+    """
+    replacer = _Replacer()
+    return replacer.replaced(value), replacer.has_replaced
+
+
+def dump_model(model: Any, **options: Any) -> Any:
+    """Return `model.model_dump(**options)`, with lists for its iterators, which are not used up."""
+    cls: type = type(model)
+    if not has_lazy_fields(cls):
+        return model.model_dump(**options)
+    with_lists(model)
+    return model.model_dump(**options, warnings=False)  # it would warn of these lists
+
+
+class _Replacer:
+    def __init__(self) -> None:
+        self.has_replaced = False
+        self._seen: dict[int, tuple[Any, Any]] = {}  # by id: an object and its replacement
+
+    def replaced(self, value: Any, *, is_field: bool = False) -> Any:
+        if type(value) in _SIMPLE:
+            return value
+        if id(value) not in self._seen:
+            self._seen[id(value)] = value, value  # it may contain itself
+            new = self._listed(value, is_field) if is_lazy(type(value)) else self._within(value)
+            self._seen[id(value)] = value, new
+        return self._seen[id(value)][1]
+
+    def _listed(self, lazy: Iterator[Any], is_field: bool) -> Any:
+        items = _read_and_rewind(lazy)
+        if items is None:
+            if not is_field:
+                return lazy
+            items = list(islice(lazy, _ITEMS_MAX + 1))
+            if len(items) > _ITEMS_MAX:
+                self.has_replaced = True
+                return chain(items, lazy)  # callers reject it, as any other iterator
+        self.has_replaced = True
+        return self._within(items)
+
+    def _within(self, value: Any) -> Any:
+        if isinstance(value, tuple):
+            items = [*map(self.replaced, value)]
+            return value if all(map(is_, items, value)) else tuple.__new__(type(value), items)
+        if isinstance(value, list | deque | dict):
+            for key, item in list(value.items() if isinstance(value, dict) else enumerate(value)):
+                if (new := self.replaced(item)) is not item:
+                    value[key] = new
+            return value
+        self.replaced(getattr(value, "__pydantic_extra__", None))
+        for name in _field_names(value):
+            item = getattr(value, name, None)
+            if (new := self.replaced(item, is_field=True)) is not item:
+                object.__setattr__(value, name, new)  # also of a frozen class
+        return value
+
+
+def _field_names(value: Any) -> list[str]:
+    cls = type(value)
+    if dataclasses.is_dataclass(cls):
+        return [field.name for field in dataclasses.fields(cls)]
+    if cls is SimpleNamespace:
+        return list(vars(value))
+    return list(getattr(cls, "__pydantic_fields__", None) or getattr(cls, "__match_args__", ()))
+
+
+def _read_and_rewind(lazy: Iterator[Any]) -> list[Any] | None:
+    """Return the remaining items, and leave them in the iterator. Returns None unless they come
+    from a list or a tuple.
+    """
+    source: Any = lazy
+    while is_lazy(type(source)):  # no attribute leads to the iterator that it reads from
+        source = next((each for each in gc.get_referents(source) if isinstance(each, Iterator)), ())
+    if type(source) not in _REWINDABLE:
+        return None
+    count = length_hint(source)
+    if count == 0:
+        return []
+    position = source.__reduce__()[2]
+    try:
+        return list(islice(lazy, count))  # after one more `next`, it could not be rewound
+    finally:
+        source.__setstate__(position)
