@@ -3,6 +3,7 @@
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.codec.digests import input_digest, value_digest
+from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.job_input import encode_input
 from holon_actors.durable.codec.stored_errors import (
     dump_error,
@@ -13,6 +14,7 @@ from holon_actors.durable.codec.stored_errors import (
 from holon_actors.durable.codec.values import ValueTooLarge
 
 __all__ = [
+    "Histories",
     "ValueTooLarge",
     "dump_error",
     "encode_input",

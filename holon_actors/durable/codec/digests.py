@@ -16,10 +16,10 @@ import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, ValuesView
 from collections.abc import Set as AbstractSet
+from contextvars import Context, ContextVar
 from decimal import Decimal
 from enum import Enum, Flag
 from functools import lru_cache, partial
-from hashlib import blake2b
 from inspect import Parameter, isroutine
 from pathlib import PurePath
 from types import FunctionType, SimpleNamespace
@@ -28,19 +28,27 @@ from uuid import UUID
 
 from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter_for
-from msgpack import ExtType, Packer
 
 from holon_actors.durable.codec.code_names import names_in
+from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader
+from holon_actors.durable.codec.packing import (
+    PackedList,
+    digest_of,
+    hash_of,
+    packed,
+    packed_items,
+    tagged,
+)
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.shape import entry_of
 from holon_actors.interprocess.error_parts import error_text
 from holon_actors.typed_values.field_defaults import field_defaults, with_real_defaults
+from holon_actors.util.lazy_items import with_lists
 
 __all__ = ["input_digest", "value_digest"]
 
-_SIZE = 16
 _DEPTH_MAX = 128
 _INLINE_BYTES_MAX = 256  # longer bytes are replaced by their digest
 _MESSAGE_CHARS = 10_000  # of an exception; fewer than a stored one keeps
@@ -48,6 +56,7 @@ _ARITY = "_digest_arity"  # in a flow
 _DEFAULTS = "_digest_defaults"  # in a flow: the defaults of its parameters
 
 _EXACT = frozenset({type(None), bool, int, str})  # their own content
+_PLAIN = _EXACT | {float}  # a list of these is packed faster than it is compared
 _TEXT = frozenset({str})
 # Calling one of these has no side effect, and always gives the same value.
 _CONSTANT_CLASSES = (
@@ -72,32 +81,73 @@ _CONSTANT_CLASSES = (
 
 Reducer = Callable[[Any, int], Any]
 
+_histories: ContextVar[Histories | None] = ContextVar("histories", default=None)  # in a digest
+
 
 def value_digest(value: object) -> bytes:
     """Return the 16 bytes that identify a value. Raises `CodecError` if it has no stable
     content.
     """
-    return _hash(_packed(_checked("the input", value)))
+    try:
+        return _value_digest(value)
+    except CodecError as error:
+        return _value_digest(_with_lists(value, error))
 
 
-def input_digest(flow: Flow[Any, Any], value: Any) -> bytes:
+def _value_digest(value: object) -> bytes:
+    return digest_of(_checked("the input", value))
+
+
+def _with_lists(value: object, error: CodecError) -> Any:
+    """Return a value with lists instead of pydantic's iterators. Raises `error` if it has none."""
+    try:
+        listed, has_replaced = with_lists(value)
+    except RecursionError:
+        raise error from None
+    except Exception as cause:  # validators and generators may raise anything
+        raise CodecError(f"reading an iterable in the input raised {cause!r:.200}") from cause
+    if not has_replaced:
+        raise error
+    return listed
+
+
+def input_digest(flow: Flow[Any, Any], value: Any, histories: Histories | None = None) -> bytes:
     """Return the 16 bytes that identify an input of a flow, however its arguments are passed.
 
-    The first parameter and the required ones count by position, the others by name.
+    The first parameter and the required ones count by position, the others by name. With the
+    `histories` of a job, the digest is the same, and faster for a list that has grown.
 
     Raises:
         CodecError: an argument has no stable content; the message names the parameter.
     """
     is_plain = type(value) is CallArguments and not value.kwargs and len(value.args) == _arity(flow)
     if is_plain and _EXACT.issuperset(map(type, value.args)):
-        return _hash(_packed(_call([*value.args], {})))
+        return digest_of(_call([*value.args], {}))
+    token = _histories.set(histories)
+    try:
+        return _plain_digest(flow, value) if is_plain else _input_digest(flow, value)
+    except CodecError as error:
+        return _input_digest(flow, _with_lists(value, error))
+    finally:
+        _histories.reset(token)
+
+
+def _plain_digest(flow: Flow[Any, Any], call: CallArguments) -> bytes:
+    """Return the digest of arguments that need no binding: one for each parameter, in order."""
+    try:
+        return digest_of(_call([_content(item, _DEPTH_MAX) for item in call.args], {}))
+    except Exception:  # noqa: BLE001  # raised again, with the name of the parameter
+        return _input_digest(flow, call)
+
+
+def _input_digest(flow: Flow[Any, Any], value: Any) -> bytes:
     entry = entry_of(flow)
     parameters = getattr(entry.body, "parameters", None)
     if type(value) is ExternalInput:
         value = value.value
     bound = _bound(parameters, value) if isinstance(parameters, Parameters) else None
     if bound is None:
-        return value_digest(value)
+        return _value_digest(value)
     assert parameters is not None
     named, rest = bound
     defaults = _parameter_defaults(entry)
@@ -114,7 +164,7 @@ def input_digest(flow: Flow[Any, Any], value: Any) -> bytes:
         if name in contents and (at == 0 or name in parameters.required)
     ]
     more = [_checked(f"parameter '*{parameters.rest}'", item) for item in rest]
-    return _hash(_packed(_call([*in_order, *more], dict(sorted(contents.items())))))
+    return digest_of(_call([*in_order, *more], dict(sorted(contents.items()))))
 
 
 def _arity(flow: Flow[Any, Any]) -> int:
@@ -149,7 +199,7 @@ def _bound(parameters: Parameters, value: Any) -> tuple[dict[str, Any], tuple[An
 
 def _call(in_order: list[Any], by_name: dict[str, Any]) -> Any:
     """Return the content of arguments. That of a single one is its own."""
-    return in_order[0] if len(in_order) == 1 and not by_name else _tagged("call", in_order, by_name)
+    return in_order[0] if len(in_order) == 1 and not by_name else tagged("call", in_order, by_name)
 
 
 def _checked(what: str, value: Any) -> Any:
@@ -159,29 +209,6 @@ def _checked(what: str, value: Any) -> Any:
         raise CodecError(f"{what}: {error}") from error.__cause__
     except Exception as error:  # properties and iterators of a value may raise anything
         raise CodecError(f"{what}: reading it raised {error!r:.200}") from error
-
-
-def _hash(data: Any) -> bytes:
-    return blake2b(data, digest_size=_SIZE).digest()
-
-
-def _packed(content: Any) -> bytes:
-    packer = Packer(default=_large_int, unicode_errors="surrogatepass", buf_size=1024)
-    packed: bytes = packer.pack(content)
-    return packed
-
-
-def _large_int(value: int) -> Any:
-    return _tagged("int", value.to_bytes(value.bit_length() // 8 + 1, "big", signed=True))
-
-
-@lru_cache(128)
-def _tag(name: str) -> ExtType:
-    return ExtType(1, name.encode())
-
-
-def _tagged(name: str, *parts: Any) -> list[Any]:
-    return [_tag(name), *parts]
 
 
 # --- defaults ---
@@ -197,7 +224,7 @@ class _Default:
         self._empty_of = empty_of  # a class whose value is the default if all its fields are
         if value is not _NOTHING:
             try:
-                self._content = _checked("", value)
+                self._content = Context().run(_checked, "", value)  # it is no job's history
             except CodecError:
                 self.opaque = value
 
@@ -207,7 +234,7 @@ class _Default:
             return type(value) is self._empty_of and content == {}
         if [content] != [self._content]:  # in lists, where NaN equals itself
             return False
-        return content is self._content or _packed(content) == _packed(self._content)
+        return content is self._content or packed(content) == packed(self._content)
 
 
 def _factory_default(factory: Any) -> _Default | None:
@@ -319,7 +346,7 @@ def _bytes(value: Any, depth_left: int) -> Any:
     view = memoryview(value)
     if view.nbytes <= _INLINE_BYTES_MAX:
         return view.tobytes()
-    return _tagged("bytes", _hash(view if view.c_contiguous else view.tobytes()))
+    return tagged("bytes", hash_of(view if view.c_contiguous else view.tobytes()))
 
 
 def _sequence(value: Any, depth_left: int) -> list[Any]:
@@ -330,10 +357,37 @@ def _sequence(value: Any, depth_left: int) -> list[Any]:
     return [item if type(item) in _EXACT else _content(item, depth_left) for item in items]
 
 
+def _list(value: Any, depth_left: int) -> Any:
+    """Return the content of a sequence, which is packed already if it is a job's history."""
+    if len(value) < ITEMS_MIN or (histories := _histories.get()) is None:
+        return _sequence(value, depth_left)
+    items = value if type(value) is list else list(value)
+    if len(items) < ITEMS_MIN or type(items[-1]) in _PLAIN:
+        return _sequence(items, depth_left)
+    token = _histories.set(None)  # lists within the items belong to this one
+    try:
+        reader = ItemReader(lambda some: packed_items(_sequence(some, depth_left)), _attributes)
+        pieces = histories.pieces_of(items, depth_left, reader)
+    finally:
+        _histories.reset(token)
+    return _sequence(items, depth_left) if pieces is None else PackedList(len(items), pieces)
+
+
+def _attributes(value: Any) -> tuple[str, ...] | None:
+    """Return the attributes that the content of a record is made of, or None for other values."""
+    cls: type = type(value)
+    reducer = _reducer_for(cls)
+    if reducer is not _record and reducer is not _model:
+        return None
+    names = tuple(name for name, _ in _fields_of(cls))
+    has_extra = reducer is _model and value.model_extra is not None
+    return (*names, "__pydantic_extra__") if has_extra else names
+
+
 def _set(value: Any, depth_left: int) -> list[Any]:
     items = _sequence(value, depth_left)
     is_sortable = set(map(type, items)) in ({str}, {int})
-    return _tagged("set", sorted(items) if is_sortable else sorted(items, key=_packed))
+    return tagged("set", sorted(items) if is_sortable else sorted(items, key=packed))
 
 
 def _mapping(value: Any, depth_left: int) -> Any:
@@ -342,7 +396,7 @@ def _mapping(value: Any, depth_left: int) -> Any:
     pairs = list(zip(keys, items, strict=True))
     if _TEXT.issuperset(map(type, keys)) and len(set(keys)) == len(keys):
         return dict(sorted(pairs))
-    return _tagged("map", sorted(map(_packed, pairs)))
+    return tagged("map", sorted(map(packed, pairs)))
 
 
 def _record(value: Any, depth_left: int) -> Any:
@@ -371,13 +425,13 @@ def _member(value: Enum, depth_left: int) -> Any:
     """
     if isinstance(value, Flag) or type(value.value) is str:
         return value.value
-    return _tagged("member", value.name)
+    return tagged("member", value.name)
 
 
 def _named(value: Any, depth_left: int) -> Any:
     if isinstance(value, Flow):
-        return _tagged("name", value.meta.name)
-    return _tagged("name", getattr(value, "__name__", None) or type(value).__name__)
+        return tagged("name", value.meta.name)
+    return tagged("name", getattr(value, "__name__", None) or type(value).__name__)
 
 
 def _arguments(value: CallArguments, depth_left: int) -> Any:
@@ -389,15 +443,15 @@ def _array(value: Any, depth_left: int) -> Any:
     dtype = value.dtype
     shape = list(value.shape)
     if dtype.names:
-        return _tagged(
+        return tagged(
             "array", shape, _mapping({name: value[name] for name in dtype.names}, depth_left)
         )
     if dtype.kind not in "biufcmM" or hasattr(value, "mask") or dtype.char in "gG":
-        return _tagged("array", shape, _content(value.tolist(), depth_left))
+        return tagged("array", shape, _content(value.tolist(), depth_left))
     if dtype.kind == "f" and (missing := numpy.isnan(value)).any():
         value = numpy.where(missing, dtype.type("nan"), value)
     flat = numpy.ascontiguousarray(value, dtype.newbyteorder("<")).reshape(-1)
-    return _tagged("array", shape, flat.dtype.str, _hash(flat.view("u1")))
+    return tagged("array", shape, flat.dtype.str, hash_of(flat.view("u1")))
 
 
 def _scalar(value: Any, depth_left: int) -> Any:
@@ -414,7 +468,7 @@ def _column(value: Any, depth_left: int) -> Any:
     if type(dtype).__module__.startswith("numpy") and getattr(dtype, "kind", "O") != "O":
         return _array(value.to_numpy(), depth_left)
     method = next(name for name in ("to_pylist", "to_list", "tolist") if hasattr(value, name))
-    return _hash(_packed(_sequence(getattr(value, method)(), depth_left)))
+    return digest_of(_sequence(getattr(value, method)(), depth_left))
 
 
 def _table(value: Any, depth_left: int) -> Any:
@@ -427,13 +481,13 @@ def _table(value: Any, depth_left: int) -> Any:
         columns = [(column.name, column) for column in value.get_columns()]
     else:
         columns = [(getattr(value, "name", None), value)]
-    return _tagged(
+    return tagged(
         "table", [[_content(n, depth_left), _column(each, depth_left)] for n, each in columns]
     )
 
 
 def _as(name: str, read: Callable[[Any], Any]) -> Reducer:
-    return lambda value, depth_left: _tagged(name, _content(read(value), depth_left))
+    return lambda value, depth_left: tagged(name, _content(read(value), depth_left))
 
 
 _REDUCERS: tuple[tuple[Any, Reducer], ...] = (
@@ -441,7 +495,7 @@ _REDUCERS: tuple[tuple[Any, Reducer], ...] = (
     (int, lambda value, depth_left: int(value)),
     (float, _float),
     (bytes | bytearray | memoryview, _bytes),
-    (list | tuple | deque | ValuesView, _sequence),
+    (list | tuple | deque | ValuesView, _list),
     (Mapping, _mapping),
     (AbstractSet, _set),
     (SimpleNamespace, lambda value, depth_left: _mapping(vars(value), depth_left)),

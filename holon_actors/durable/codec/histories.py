@@ -1,0 +1,210 @@
+"""Keeps the packed items of lists that grow from call to call, such as the messages of a chat.
+
+A digest covers all items of a list, and reducing them takes far longer than hashing their bytes.
+Those bytes are used again only if every object within the items is still the same one, in the same
+place. An item that could change unnoticed, such as one with an array, is reduced each time.
+
+The bytes have to be hashed each time: they start with the length of the list.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Callable, Iterable, Iterator
+from decimal import Decimal
+from enum import Enum
+from functools import lru_cache
+from itertools import chain, compress, count
+from operator import attrgetter, is_
+from pathlib import PurePath
+from typing import Any, NamedTuple
+from uuid import UUID
+
+__all__ = ["ITEMS_MIN", "Histories", "ItemReader", "Piece"]
+
+ITEMS_MIN = 16  # a shorter list is reduced each time
+_SAMPLE_AT = 8  # a list is recognized by this item: the first ones may be new in each call
+_LISTS_MAX = 64
+_DEPTH_MAX = 32
+
+_IMMUTABLE = frozenset(
+    {type(None), bool, int, float, str, bytes, Decimal, UUID}
+    | {dt.date, dt.time, dt.datetime, dt.timedelta}
+)
+_COLLECTIONS = frozenset({list, tuple, set, frozenset, dict})
+
+Piece = tuple[bytes | bytearray, int]  # the first bytes of a buffer, and their number
+Read = Callable[[Iterable[Any]], Iterable[Any]]  # returns the parts of several objects
+
+
+class ItemReader(NamedTuple):
+    """How a digest reads the items of a list."""
+
+    packed: Callable[[list[Any]], bytes]  # the packed contents of items, without a header
+    attributes: Callable[[Any], tuple[str, ...] | None]  # that count; None if it is no record
+
+
+class Histories:
+    """The long lists in the latest inputs of one job. Not thread-safe."""
+
+    __slots__ = ("_lists",)
+
+    def __init__(self) -> None:
+        self._lists: dict[tuple[int, int], _History] = {}  # the latest one is last
+
+    def pieces_of(self, items: list[Any], depth: int, reader: ItemReader) -> list[Piece] | None:
+        """Return the packed items of a list, or None if it has never grown."""
+        sample = items[_SAMPLE_AT]
+        key = id(sample), depth
+        history = self._lists.pop(key, None) or _History(sample, len(items))
+        self._lists[key] = history
+        if len(self._lists) > _LISTS_MAX:
+            del self._lists[next(iter(self._lists))]
+        return history.pieces_of(items, reader)
+
+
+class _History:
+    """One list: blocks of its first items, and the items that followed them in the last call."""
+
+    def __init__(self, sample: Any, size: int) -> None:
+        self._sample = sample  # so that no other object gets its id
+        self._first_size = size
+        self._blocks: list[_Block] = []
+        self._tail: list[Any] = []
+
+    def pieces_of(self, items: list[Any], reader: ItemReader) -> list[Piece] | None:
+        if len(items) <= self._first_size:
+            return None
+        known, self._blocks = self._blocks, []  # after an error, none of them is used again
+        blocks: list[_Block] = []
+        start = 0
+        for block in known:
+            own = items[start : start + block.size]
+            blocks += _renewed(block, own, reader)
+            start += len(own)
+
+        # An item is kept from its second call on, as the last ones may be new in each call.
+        repeated = max(compress(count(1), map(is_, items[start:], self._tail)), default=0)
+        _extend(blocks, items[start : start + repeated], reader)
+        self._blocks, self._tail = blocks, items[start + repeated :]
+
+        pieces: list[Piece] = []
+        start = 0
+        for block in blocks:
+            if block.snapshot is None:
+                pieces.append(_whole(reader.packed(items[start : start + block.size])))
+            else:
+                pieces.append(_whole(block.packed))
+            start += block.size
+        return [*pieces, _whole(reader.packed(self._tail))]
+
+
+def _whole(data: bytes | bytearray) -> Piece:
+    return data, len(data)
+
+
+class _Block:
+    """Adjacent items. Without a snapshot, they are reduced each time."""
+
+    def __init__(self, snapshot: _Snapshot | None, size: int = 0) -> None:
+        self.snapshot = snapshot
+        self.size = size
+        self.packed = bytearray()  # Invariant: it only grows, so a `Piece` of it stays valid.
+
+
+def _renewed(block: _Block, items: list[Any], reader: ItemReader) -> list[_Block]:
+    """Return the blocks for the items that are now in the place of a block. One that has changed is
+    halved, so that an item which keeps changing is soon apart from the others.
+    """
+    if block.snapshot is not None and block.snapshot.matches(items):
+        return [block]
+    if block.snapshot is None or len(items) <= 1:
+        return [_Block(None, len(items))] if items else []
+    middle = len(items) // 2
+    first: list[_Block] = []
+    second: list[_Block] = []
+    _extend(first, items[:middle], reader)
+    _extend(second, items[middle:], reader)
+    return first + second
+
+
+def _extend(blocks: list[_Block], items: list[Any], reader: ItemReader) -> None:
+    for item in items:
+        last = blocks[-1] if blocks else None
+        snapshot = _Snapshot() if last is None or last.snapshot is None else last.snapshot
+        kept = snapshot if snapshot.add(item, reader) else None
+        if last is None or last.snapshot is not kept:
+            last = _Block(kept)
+            blocks.append(last)
+        if kept is not None:
+            last.packed += reader.packed([item])
+            kept.items.append(item)
+        last.size += 1
+
+
+class _Snapshot:
+    """All objects within some items, in a form that is compared without a loop in Python.
+
+    They are compared by identity, since equal values such as 1 and True differ in their content.
+    """
+
+    def __init__(self) -> None:
+        self.items: list[Any] = []
+        self._collections: list[Any] = []
+        self._sizes: list[int] = []
+        self._parts: dict[Read, tuple[list[Any], list[Any]]] = {}  # objects, and their parts
+
+    def matches(self, items: list[Any]) -> bool:
+        """Return whether these are the same items, and nothing within them has changed."""
+        if len(items) != len(self.items) or not all(map(is_, items, self.items)):
+            return False
+        if [*map(len, self._collections)] != self._sizes:
+            return False
+        try:
+            return all(
+                all(map(is_, read(objects), parts))
+                for read, (objects, parts) in self._parts.items()
+            )
+        except AttributeError:  # a field was deleted
+            return False
+
+    def add(self, value: Any, reader: ItemReader, depth_left: int = _DEPTH_MAX) -> bool:
+        """Note the objects within a value. Returns False if it could change unnoticed."""
+        cls = type(value)
+        if cls in _COLLECTIONS:
+            self._collections.append(value)
+            self._sizes.append(len(value))
+            parts = self._note(chain.from_iterable, value)
+            if cls is dict:
+                parts += self._note(_values, value)
+        elif (names := reader.attributes(value)) is not None:
+            self._note(_classes, value)
+            parts = self._note(_attributes(names), value) if names else []
+        else:
+            return cls in _IMMUTABLE or issubclass(cls, Enum | PurePath)
+        return depth_left > 0 and all(
+            self.add(part, reader, depth_left - 1) for part in parts if type(part) not in _IMMUTABLE
+        )
+
+    def _note(self, read: Read, value: Any) -> list[Any]:
+        found = [*read([value])]
+        objects, parts = self._parts.setdefault(read, ([], []))
+        objects.append(value)
+        parts += found
+        return found
+
+
+def _values(dicts: Iterable[Any]) -> Iterator[Any]:
+    return chain.from_iterable(map(dict.values, dicts))
+
+
+def _classes(objects: Iterable[Any]) -> Iterator[type]:
+    return map(type, objects)
+
+
+@lru_cache(1024)
+def _attributes(names: tuple[str, ...]) -> Read:
+    get = attrgetter(*names)
+    if len(names) == 1:
+        return lambda objects: map(get, objects)
+    return lambda objects: chain.from_iterable(map(get, objects))
