@@ -13,6 +13,7 @@ from uuid import UUID
 
 from holon_actors.flows.results import Err, Ok
 from holon_actors.typed_values.json_walker import fields_of, json_walker
+from holon_actors.util.lazy_items import dump_model
 
 __all__ = ["without_classes"]
 
@@ -44,7 +45,7 @@ def _convert_other(value: Any) -> Any:
     if is_dataclass(value):
         return fields_of(value)
     if callable(getattr(value, "model_dump", None)):
-        return _walk(value.model_dump())
+        return _walk(dump_model(value))
     if isinstance(value, (set, frozenset)):
         items = [_walk(item) for item in value]
         return items if any(isinstance(item, (dict, list)) for item in items) else set(items)

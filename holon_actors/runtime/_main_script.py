@@ -23,6 +23,7 @@ from typing import Any
 from holon_actors.flows import Flow
 from holon_actors.interprocess.context_parts import code_dumps, code_pickler
 from holon_actors.interprocess.module_places import with_places
+from holon_actors.util.lazy_items import with_lists
 
 __all__ = ["ADVICE", "dumps_flow", "dumps_value"]
 
@@ -44,7 +45,10 @@ def dumps_flow(flow: object) -> bytes:
 
 def dumps_value(value: Any) -> bytes:
     """Return a pickled value. Raises any error of pickling it."""
-    return _dumps(value, _value_alone)
+    try:
+        return _dumps(value, _value_alone)
+    except TypeError:  # it may have an iterator of pydantic
+        return _dumps(with_lists(value)[0], _value_alone)
 
 
 def _dumps(value: Any, receive: Any) -> bytes:

@@ -91,7 +91,12 @@ def pack(value: Any) -> Any:
         return value
     import cloudpickle  # noqa: PLC0415  # slow to import, and not needed for plain values
 
-    return pickled(cloudpickle.dumps(value, protocol=pickle.HIGHEST_PROTOCOL))
+    try:
+        return pickled(cloudpickle.dumps(value, protocol=pickle.HIGHEST_PROTOCOL))
+    except TypeError:  # it may have an iterator of pydantic
+        from holon_actors.util.lazy_items import with_lists  # noqa: PLC0415  # rarely needed
+
+        return pickled(cloudpickle.dumps(with_lists(value)[0], protocol=pickle.HIGHEST_PROTOCOL))
 
 
 def pickled(data: bytes) -> PickledValue:

@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict
 from holon_actors import flow
 from holon_actors.durable.codec import Histories, digests, input_digest
 from holon_actors.flows.inputs import CallArguments
+from tests.durable.kit import durable, simulated
 
 
 class Turn(BaseModel):
@@ -183,3 +184,19 @@ def test_a_call_reduces_only_the_new_items(make, has_new_ends, reduced):
         messages = [make(-1), *history, make(-2)] if has_new_ends else history
         input_digest(respond, {"messages": messages}, histories)
     assert len(reduced) < 20
+
+
+@simulated
+async def test_a_job_reduces_each_item_of_its_history_only_a_few_times(world, reduced):
+    step = world.step("respond", len)
+
+    @durable
+    async def job():
+        history = []
+        for _ in range(100):
+            history.append(Slotted(await step(history)))
+        return history[-1].text
+
+    await world.start(job)
+    assert await world.client.execute(job) == 99
+    assert sum(type(value) is Slotted for value in reduced) < 500

@@ -37,6 +37,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
 from holon_actors.typed_values.hints import hints_of, resolved_hints
+from holon_actors.util.lazy_items import is_lazy
 
 __all__ = ["STATE_BYTES_MAX", "EntityType", "Loaded", "allow_classes_of", "plain_state"]
 
@@ -116,7 +117,7 @@ class EntityType:
         try:
             for name, checksum in self._checksums.items():
                 if hasattr(state, name):  # a field with init=False may not be set yet
-                    items += name, checksum, _stored(getattr(state, name))
+                    items += name, checksum, _stored(_field_of(state, name))
             for name, value in extra.items():
                 items += name, _NO_HINT, _stored(value)
         except CodecError as error:
@@ -250,6 +251,15 @@ def _fields_in(data: bytes) -> Fields:
 
 def _attributes_of(state: Any) -> dict[str, Any]:
     return getattr(state, "__dict__", {})
+
+
+def _field_of(state: Any, name: str) -> Any:
+    """Return a field. An iterator of pydantic is replaced, or the next handler would empty it."""
+    value = getattr(state, name)
+    if not is_lazy(type(value)):
+        return value
+    values.dump(state, any_class=True)  # replaces it, or raises `CodecError`
+    return getattr(state, name)
 
 
 def _stored(value: Any, *, any_class: bool = False) -> Any:

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import input_digest, load_error, values
+from holon_actors.durable.codec import Histories, input_digest, load_error, values
 from holon_actors.durable.replay.calls import Call, Key, Permit, Place, current_place
 from holon_actors.durable.replay.compiling import compiled, reject_key_limits
 from holon_actors.durable.replay.failures import Causes, Failures
@@ -77,6 +77,7 @@ class Program(Recorder):
         self.stop_record: Record | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
         self._pause: Pause | None = None
+        self._histories = Histories()
         self.input: Any = ...  # once it has been read
         self.failures = Failures(self.replay.records, head.nonce)
         self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
@@ -216,7 +217,7 @@ class Program(Recorder):
     def digest(self, name: str, flow: Flow[Any, Any], value: Any) -> bytes:
         """Return the digest of a step's input, or pause the job."""
         try:
-            return input_digest(flow, value)
+            return input_digest(flow, value, self._histories)
         except CodecError as error:
             self.abort(pause_for(error, f"the input of step {name!r}", name))
 
