@@ -11,7 +11,6 @@ from functools import partial
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, StoreUnavailable
-from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head
 from holon_actors.errors import ConfigError
 from holon_actors.flows.rates import parse_rate
@@ -20,7 +19,7 @@ from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently
 from tests.durable.simulation.referee import Referee, Rules
 
-_ENDS_WITHIN_S = 600.0
+_ENDS_WITHIN_S = 150.0
 _JITTER_S = 0.01  # between the admission of a job and its start, without faults
 
 
@@ -40,7 +39,7 @@ class QueueReferee(Referee):
         if head.key is not None and head.parent is None:
             self._check_queue(head.key)
             if head.has_started and not (before and before.has_started):
-                self._check_start(head)
+                self._check_order(head)
 
     def _observe(self, writes):
         applied = super()._observe(writes)
@@ -61,7 +60,7 @@ class QueueReferee(Referee):
         unique = [each.id for each in jobs if each.is_unique and not each.has_started]
         self.require(len(unique) <= 1, f"{unique} are queued together")
 
-    def _check_start(self, head):
+    def _check_order(self, head):
         self.starts[head.key].append(self.sim.time())
         earlier = self.follows.get(head.id, ())
         for each in self._of_queue(head.key) if self.places == 1 else ():
@@ -179,7 +178,7 @@ async def _check_retention(cluster, nodes):
     cluster.start(nodes[0])
     await asyncio.sleep(3)
     await cluster.stop(nodes[0])
-    left = [key for key in cluster.referee.table.rows if not key.startswith(keys.slots("")[:1])]
+    left = [key for key in cluster.referee.table.rows if not key.startswith((b"g", b"d"))]
     assert not left, f"rows are left after the retention: {left}"
 
 
@@ -214,6 +213,6 @@ async def turns_of_queues(sim):
     while "b" not in started:
         await asyncio.sleep(0.5)
     passed = started.index("b") - before
-    # With one slot, a job of many steps has no more than its share.
-    most = 3 * slots * engines + (21 if (shape, slots, priority) == ("steps", 1, 0) else 0)
+    # With one slot, a job of many steps has only its share, and its queue may have the next turn.
+    most = 3 * slots * engines + (42 if (shape, slots, priority) == ("steps", 1, 0) else 0)
     assert passed <= most, f"{passed} steps start while a job waits: {shape}, {flood}, {other}"

@@ -5,6 +5,7 @@ import pytest
 from holon_actors.testing import Simulation, explore
 from tests.durable.simulation.changes import random_change
 from tests.durable.simulation.jobs import random_jobs, takeover
+from tests.durable.simulation.queues import random_queues, turns_of_queues
 from tests.durable.simulation.stopping import random_stops
 from tests.support.soak import SOAK, runs
 
@@ -17,6 +18,14 @@ def test_random_jobs_keep_their_guarantees_under_random_faults():
 
 def test_random_compensations_keep_their_guarantees_when_jobs_are_stopped_and_resumed():
     explore(random_stops, seeds=runs(200, quick=20), **OPTIONS)
+
+
+def test_jobs_with_keys_keep_their_limits_and_their_order_under_random_faults():
+    explore(random_queues, seeds=runs(200, quick=8), **OPTIONS)
+
+
+def test_no_job_waits_long_behind_the_backlog_of_another_queue():
+    explore(turns_of_queues, seeds=runs(100, quick=8), **OPTIONS)
 
 
 def test_a_changed_flow_continues_or_pauses_as_the_check_predicts():

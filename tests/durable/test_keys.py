@@ -1,0 +1,198 @@
+"""Jobs with a key: the turns of queues, their limits, their order, and `if_queued`."""
+
+import asyncio
+
+import pytest
+
+from holon_actors import ConfigError, current_call, flow, flows
+from holon_actors.durable import DurableEngine
+from holon_actors.durable.rows import keys
+from holon_actors.serving.errors import KeyReused
+from holon_actors.storage.store import Range
+from tests.durable.kit import simulated
+
+
+def inputs(world):
+    return [value for _, value in world.ran]
+
+
+@simulated
+async def test_queues_take_turns_and_jobs_without_a_key_are_one_queue(world):
+    step = world.step("step", seconds=1)
+    jobs = [await world.client.submit(step, key, key=key) for key in ["a"] * 9 + [None, "b"] * 3]
+    await world.start(step, max_concurrency=1)
+    await asyncio.gather(*jobs)
+    assert inputs(world) == ["a", None, "b"] * 3 + ["a"] * 6
+
+
+@simulated
+async def test_a_queue_runs_in_order_and_a_job_keeps_its_place_through_waits_and_crashes(world):
+    job = flow(
+        world.step("begin") | flows.sleep(100) | world.step("end"), name="job", key_concurrency=1
+    )
+    node = await world.start(job)
+    jobs = [
+        await world.client.submit(job, number, key="a", id=f"{9 - number}") for number in range(3)
+    ]
+    await asyncio.sleep(70)
+    details = await world.client.describe(jobs[1].id)
+    assert (details.info.status, details.reason) == (
+        "queued",
+        "key_concurrency: job '9' holds a place",
+    )
+    await world.replace(node, job)
+    await world.start(job)
+    await asyncio.gather(*jobs)
+    assert world.ran == [(name, number) for number in range(3) for name in ("begin", "end")]
+
+
+@simulated
+async def test_priority_comes_first_and_a_resumed_job_returns_to_its_position(world):
+    step = world.step("step", seconds=5, failures=1, key_concurrency=1)
+    await world.start(step)
+    first, *others = [await world.client.submit(step, number, key="a") for number in range(4)]
+    await world.until(first, "failed")
+    await world.until_ran("step", 2)
+    await world.client.resume(first.id)
+    await world.client.submit(step, "urgent", key="a", priority="high")
+    await asyncio.gather(*others)
+    assert inputs(world) == [0, 1, "urgent", 0, 2, 3]
+
+
+@simulated
+async def test_the_order_of_submits_does_not_depend_on_the_clocks_of_clients(world):
+    step = world.step("step", key_concurrency=1)
+    nodes = [await world.start(world.step("other")) for _ in range(2)]
+    world.sim.skew(nodes[0], offset=3_000, drift=0.05)
+    jobs = [await world.engines[nodes[at % 2]].submit("step", at, key="a") for at in range(8)]
+    await world.start(step)
+    await asyncio.gather(*(world.client.job(job.id) for job in jobs))
+    assert inputs(world) == list(range(8))
+
+
+@simulated
+async def test_a_rate_limits_the_starts_of_each_queue_on_all_engines_after_a_burst(world):
+    step = world.step("step", lambda _: round(world.sim.time() / 10), key_rate="2/20s")
+    for _ in range(2):
+        await world.start(step)
+    jobs = [await world.client.submit(step, key=key) for key in "aaaaab"]
+    await asyncio.sleep(1)
+    assert (await world.client.describe(jobs[4].id)).reason == "key_rate"
+    assert await asyncio.gather(*jobs) == [0, 0, 1, 2, 3, 0]
+
+
+@simulated
+async def test_a_child_inherits_the_key_and_shares_the_place_of_an_ancestor(world):
+    @flow(key_concurrency=1)
+    async def leaf(_):
+        return current_call().job_key
+
+    @flow(durable=True, key_concurrency=1)
+    async def tree(depth):
+        return await (flows.child(tree)(depth - 1) if depth else flows.child(leaf)(0))
+
+    await world.start(tree)
+    assert await world.client.execute(tree, 2, key="ada") == "ada"
+    assert await world.client.execute(tree, 2) is None
+
+
+@flow(isolation="process")
+def key_in_a_process(_: None = None) -> str | None:
+    return current_call().job_key
+
+
+@pytest.mark.system
+async def test_a_step_in_a_process_has_the_key(tmp_path):
+    odd = "a'; --\x00\x01/é" + "x" * 500
+    async with DurableEngine(tmp_path / "jobs.db", [key_in_a_process]) as engine:
+        assert await engine.execute(key_in_a_process, key=odd) == odd
+
+
+@simulated
+async def test_a_queue_that_is_held_back_costs_no_read_of_its_jobs(world):
+    job = flow(flows.sleep("1d"), name="job", key_concurrency=1)
+    await world.start(job)
+    jobs = [await world.client.submit(job, key=key) for key in "ab" * 5]
+    await asyncio.sleep(1)
+    table = world.sim.store().table
+    seen = [Range(each, keys.after(each)) for each in (keys.QUEUE, keys.LANES, keys.NOTICES)]
+    assert not any(table.read(0.0, seen, ()).rows)
+    await jobs[0].cancel()
+    await world.until(jobs[2], "waiting")
+
+
+@simulated
+async def test_skip_returns_the_job_that_has_not_started_also_for_clients_at_once(world):
+    step = world.step("step", seconds=5)
+    clients = [DurableEngine(world.sim.store()) for _ in range(4)]
+    plain = await world.client.submit(step, "plain", key="a")
+    submits = [each.submit(step, "first", key="a", if_queued="skip") for each in clients]
+    (job_id,) = {job.id for job in await asyncio.gather(*submits)}
+    assert job_id != plain.id
+    assert (await world.client.submit(step, "x", key="a", if_queued="skip")).id == job_id
+    await world.start(step)
+    await world.until_ran("step", 2)
+    assert await world.client.execute(step, "second", key="a", if_queued="skip") == "second"
+    assert inputs(world) == ["plain", "first", "second"]
+
+
+@simulated
+async def test_replace_postpones_a_job_to_at_most_ten_times_its_delay(world):
+    step = world.step("step", lambda value: (value, round(world.sim.time())))
+    await world.start(step)
+    jobs = []
+    for number in range(30):
+        jobs.append(await world.client.submit(step, number, key="a", if_queued="replace", delay=3))
+        await asyncio.sleep(1.1)
+    assert len({job.id for job in jobs}) == 2
+    assert [await jobs[0], await jobs[-1]] == [(27, 30), (29, 35)]
+
+
+@simulated
+async def test_the_row_of_a_job_with_a_key_has_a_format_that_0_2_0_skips(world):
+    await world.client.submit("job", id="plain")
+    await world.client.submit("job", id="keyed", key="a")
+    rows = world.sim.store().table.rows
+    assert [rows[keys.head(job_id)].value[3] for job_id in ("plain", "keyed")] == [1, 2]
+    with pytest.raises(KeyReused):
+        await world.client.submit("job", id="keyed", key="b")
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"key": ""},
+        {"key": "x" * 513},
+        {"key": 17},
+        {"if_queued": "skip"},
+        {"if_queued": "replace", "key": "a", "id": "b"},
+        {"if_queued": "drop", "key": "a"},
+    ],
+)
+async def test_an_invalid_option_of_submit_is_rejected(options):
+    with pytest.raises(ConfigError, match=rf"submit\({next(iter(options))}"):
+        await DurableEngine(":memory:").submit("job", **options)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"key_concurrency": 0}, {"key_concurrency": True}, {"key_rate": "0/s"}, {"global_rate": "10"}],
+)
+def test_an_invalid_limit_is_rejected(options):
+    with pytest.raises(ConfigError, match=next(iter(options))):
+        flow(abs, **options)
+
+
+async def test_a_flow_with_a_limit_of_keys_cannot_be_a_step():
+    limited = flow(abs, name="limited", pure=True, key_rate="1/s")
+
+    @flow(durable=True)
+    async def job():
+        await flows.step(limited, -1)
+
+    assert limited(-1) == 1
+    with pytest.raises(ConfigError, match="'limited' has key_rate"):
+        DurableEngine(":memory:", [flow(flows.retry(limited, 1), name="retried")])
+    async with DurableEngine(":memory:", [job]) as engine:
+        with pytest.raises(ConfigError, match="'limited' has key_rate"):
+            await engine.execute(job)
