@@ -115,6 +115,8 @@ class Head(Layout):
     replaced_seqs: list[int] | None = None
     last_owner: str | None = None  # of a terminated job; it may still have the job in memory
     held_by: str | None = None  # the name of the limit that it waits for in the store
+    crashes: int = 0  # of its owners, since its code last got past the place of a crash
+    code_crashes: int = 0  # those in a row while its code ran; written before the code runs
     key: str | None = None
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
@@ -174,6 +176,9 @@ class Record(Layout):
     resume_with_force: bool | None = None  # not None: its child is resumed when it is called again
     # The engine that gave the code this result deferred cancellations, which 0.2.0 does not.
     protects_cleanup: bool = False
+    size: int = 0  # of a large result in bytes; 0 if an engine of 0.2.0 has written the record
+    dropped_attempts: int = 0  # later ones with its key, whose records a `retry` has deleted
+    last_number: int = 0  # of the job's sequence, when it replaced the records of such attempts
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod
