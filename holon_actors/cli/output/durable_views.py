@@ -61,6 +61,10 @@ def details_text(details: DurableJobDetails, result: Any, width: int | None) -> 
         value = shortened(dump_json(event.value), 200)
         at = time_text(event.sent_at)
         lines.append(printable(f"invalid event {event.name!r} at {at}: {value}: {event.error}"))
+    for unread in details.unread_events:
+        value = shortened(dump_json(unread.value), 200)
+        at = time_text(unread.sent_at)
+        lines.append(printable(f"unread event {unread.name!r} at {at}: {value}"))
     return "\n".join([*lines, *map(visible, details.traceback.splitlines())])
 
 

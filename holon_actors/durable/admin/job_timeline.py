@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import LATE_ATTEMPT
 from holon_actors.durable.rows import Record, keys
 from holon_actors.storage.store import Range
 
@@ -90,13 +91,18 @@ async def _attempts(
     """
     counted = Counter[str]()
     found = {record.seq: record.attempts for record in records}
-    repeated = [each for each in records if each.number and each.kind in ("step", "event", "child")]
+    repeated = [
+        each
+        for each in records
+        if each.kind in ("step", "event", "child") and (each.number or LATE_ATTEMPT in each.scope)
+    ]
     wanted = {each.key for each in repeated}
 
     def count(record: Record) -> None:
         if record.key in wanted:
             counted[record.key] += record.attempts
             found[record.seq] = counted[record.key]
+            counted[record.key] += record.dropped_attempts
 
     if is_whole or not repeated:
         for record in records:

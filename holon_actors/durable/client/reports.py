@@ -6,11 +6,24 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from holon_actors.durable.rows import Head, Record
+from holon_actors.durable.codec import values
+from holon_actors.durable.rows import Event, Head, Record, keys
 from holon_actors.jobs import FINISHED, JobInfo
+from holon_actors.storage.store import Range, Row
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["DurableJobDetails", "InvalidEvent", "StepInfo", "info_of", "steps_of"]
+__all__ = [
+    "DurableJobDetails",
+    "InvalidEvent",
+    "StepInfo",
+    "UnreadEvent",
+    "info_of",
+    "steps_of",
+    "unread_events_of",
+    "unread_events_range",
+]
+
+_UNREAD_EVENTS_SHOWN = 100
 
 
 @wire_named("holon_actors.durable.reports.StepInfo")
@@ -40,6 +53,16 @@ class InvalidEvent:
     sent_at: float
 
 
+@wire_named("holon_actors.durable.reports.UnreadEvent")
+@dataclass(frozen=True, slots=True)
+class UnreadEvent:
+    """An event that was sent to a job, and that the job has not received."""
+
+    name: str
+    value: Any  # as plain data
+    sent_at: float
+
+
 @wire_named("holon_actors.durable.reports.DurableJobDetails")
 @dataclass(frozen=True, slots=True)
 class DurableJobDetails:
@@ -56,6 +79,7 @@ class DurableJobDetails:
     parent: str | None = None  # the id of the job that has started it
     caller: str | None = None
     paused_child: str | None = None  # the id of a descendant, for the reason "child-paused"
+    unread_events: Sequence[UnreadEvent] = ()  # at most 100
 
 
 def info_of(head: Head) -> JobInfo:
@@ -76,6 +100,17 @@ def info_of(head: Head) -> JobInfo:
     )
 
 
+def unread_events_range(head: Head) -> Range:
+    """Return the range of the rows for `unread_events_of`."""
+    return keys.under(keys.events(head.id, head.nonce), _UNREAD_EVENTS_SHOWN)
+
+
+def unread_events_of(rows: Sequence[Row]) -> list[UnreadEvent]:
+    """Return the events in a job's inbox, in the order in which they were sent."""
+    events = sorted((Event.of(row.value) for row in rows), key=lambda each: each.sent_at)
+    return [UnreadEvent(each.name, values.load_plain(each.value), each.sent_at) for each in events]
+
+
 def steps_of(records: Sequence[Record]) -> list[StepInfo]:
     """Return the steps of a job in the order of their start. The attempts of a retry are one."""
     steps: dict[str, StepInfo] = {}
@@ -91,7 +126,9 @@ def steps_of(records: Sequence[Record]) -> list[StepInfo]:
             name=record.name,
             kind=record.kind,
             status=record.status,
-            attempts=record.attempts + (earlier.attempts if earlier else 0),
+            attempts=record.attempts
+            + record.dropped_attempts
+            + (earlier.attempts if earlier else 0),
             started_at=(earlier or record).started_at,
             finished_at=record.finished_at,
             error=record.error,

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from contextvars import Context
+from functools import partial
 from typing import Any
 
 from holon_transports.errors import CodecError
@@ -12,14 +15,18 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.client import read_records
 from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.replay import Call, Finished, Pause, Program, Start, pause_for
+from holon_actors.durable.host.large_results import LargeResults
+from holon_actors.durable.replay import Call, Finished, Pause, Program, ReadResult, Start, pause_for
 from holon_actors.durable.rows import Head, JobInput, Record, keys
 from holon_actors.flows import Flow, FlowInputError, active_probe
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.runtime import Engine
 from holon_actors.runtime.submission import submit_valid
+from holon_actors.storage.store import Row
 
 __all__ = ["check_job"]
+
+_ONE_READ = 1_000  # fewer records are one snapshot
 
 
 async def check_job(
@@ -35,30 +42,42 @@ async def check_job(
     steps that the code needs to catch up with the records. A job that is running meanwhile is
     checked as it was at one moment.
     """
+    read = partial(connection.get, retry_config_errors=retry_config_errors)
     while True:
-        wanted = [keys.head(head.id), keys.job_input(head.id)]
-        before, given = await connection.get(wanted, retry_config_errors=retry_config_errors)
-        records = await read_records(connection, head.id, retry_config_errors=retry_config_errors)
-        if given is None or _are_one_snapshot(records):
-            break
-        if (await connection.get(wanted[:1], retry_config_errors=retry_config_errors))[0] == before:
-            break
-    if given is None:
-        return None
-    program = Program(flow, head, JobInput.of(given.value), records, context)
-    dry_run = _DryRun(program, engine, head)
-    try:
-        return await dry_run.run()
-    finally:
-        program.close()
+        before, given = await read([keys.head(head.id), keys.job_input(head.id)])
+        if given is None:
+            return None
+        records = await read_records(
+            connection, head.id, results=False, retry_config_errors=retry_config_errors
+        )
+        if len(records) >= _ONE_READ and await read([keys.head(head.id)]) != [before]:
+            continue
+        results = LargeResults(
+            connection, head.id, records, retry_config_errors=retry_config_errors
+        )
+        program = Program(flow, head, JobInput.of(given.value), records, context)
+        try:
+            with suppress(_Outdated):
+                return await _DryRun(program, engine, head, results, read).run()
+        finally:
+            program.close()
 
 
-def _are_one_snapshot(records: list[Record]) -> bool:
-    return len(records) < 1_000 and not any(record.is_large for record in records)
+class _Outdated(Exception):
+    """The job has replaced or deleted a result since its records were read."""
 
 
 class _DryRun:
-    def __init__(self, program: Program, engine: Engine, head: Head) -> None:
+    def __init__(
+        self,
+        program: Program,
+        engine: Engine,
+        head: Head,
+        results: LargeResults,
+        read: Callable[[list[bytes]], Awaitable[Sequence[Row | None]]],
+    ) -> None:
+        self._results = results
+        self._read = read
         self._program = program
         self._engine = engine
         self._head = head
@@ -77,8 +96,25 @@ class _DryRun:
                 if program.replay.is_complete:
                     return None
                 self._harmless += [call for call in event.calls if _is_harmless(call)]
+            elif isinstance(event, ReadResult):
+                if (pause := await self._read_results(event)) is not None:
+                    return pause
             elif event is None and (pause := await self._next_result()) is not None:
                 return pause
+
+    async def _read_results(self, needed: ReadResult) -> Pause | None:
+        pause = None
+        try:
+            await self._results.read_page(needed.record)
+        except CodecError as error:
+            pause = needed.pause(error)
+        page = self._results.page
+        prefix = keys.records(self._head.id)
+        rows = await self._read([prefix + keys.number(record.seq) for record in page])
+        for record, row in zip(page, rows, strict=True):
+            if row is None or Record.of(row.value).finished_at != record.finished_at:
+                raise _Outdated
+        return pause
 
     def _pause_for_input(self, error: BaseException | None) -> Pause | None:
         if isinstance(error, FlowInputError) and not self._program.has_input:

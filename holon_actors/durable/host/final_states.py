@@ -13,10 +13,10 @@ from holon_actors.durable.host.job_calls import count_job
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import Finished, Pause, pause_for
-from holon_actors.durable.rows import CLOCKS_DIFFER_S, Head, Outcome, Record
+from holon_actors.durable.rows import CLOCKS_DIFFER_S, Event, Head, Outcome, Record, keys
 from holon_actors.runtime.errors import ExecutionCancelled
 
-__all__ = ["finish_job", "pause_job"]
+__all__ = ["finish_job", "pause_job", "report_unread_events"]
 
 
 def finish_job(
@@ -70,6 +70,14 @@ def pause_job(journal: Journal, pause: Pause, now: float) -> None:
     journal.rows.pause(pause.reason, pause.detail, now)
     _name_causes(journal.head, [] if pause.record is None else [pause.record])
     journal.head.step = pause.step
+
+
+async def report_unread_events(services: JobServices, head: Head) -> None:
+    """Warn if a job has finished without an event that was sent to it."""
+    first = keys.under(keys.events(head.id, head.nonce), 1)
+    snapshot = await services.connection.read([first], retry_config_errors=True)
+    for row in snapshot.rows[0]:
+        services.report.unread_event(head, Event.of(row.value))
 
 
 def _failed_children(records: Sequence[Record], stop: Record) -> list[Record]:

@@ -11,15 +11,19 @@ import asyncio
 import logging
 from typing import Any, Literal, Protocol
 
+from holon_transports.errors import CodecError
+
 from holon_actors.durable.client import NewJob, read_records
-from holon_actors.durable.host.final_states import finish_job, pause_job
+from holon_actors.durable.host.crash_guard import CrashGuard
+from holon_actors.durable.host.final_states import finish_job, pause_job, report_unread_events
 from holon_actors.durable.host.journal import Journal
+from holon_actors.durable.host.large_results import LargeResults
 from holon_actors.durable.host.limit_waits import RECORDS_TO_REPLAY, LimitWait
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.waits import WaitResult
-from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, Start
+from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, ReadResult, Start
 from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Record, keys
 from holon_actors.flows import Flow
 
@@ -67,6 +71,9 @@ class JobRun:
         self.needing_slots = 0  # steps that hold a slot of the engine, or wait for nothing else
         self._flow = flow
         self._program: Program | None = None
+        self._large_results: LargeResults | None = None
+        self._reading_results: asyncio.Task[None] | None = None
+        self._crash_guard: CrashGuard | None = None  # until it is past the place of a crash
         self._is_scheduled = False
         self._is_gone = False
         # The inbox: the markers that announce new rows, and the read that is in flight.
@@ -97,13 +104,20 @@ class JobRun:
         """Commit the claim, read the job's rows, and start its code."""
         connection = self._services.connection
         job_id = self.head.id
+        self.head.crashes += self.head.has_crashed  # with the claim, as no other commit may follow
         is_claimed = self.journal.durable()
         self.journal.flush()
         if not await is_claimed:
             return
         try:
             (given,) = await connection.get([keys.job_input(job_id)], retry_config_errors=True)
-            records = await read_records(connection, job_id, retry_config_errors=True)
+            records = await read_records(
+                connection, job_id, results=False, retry_config_errors=True
+            )
+            self._large_results = LargeResults(
+                connection, job_id, records, retry_config_errors=True
+            )
+            await self._large_results.read_failed_cleanup()
             assert given is not None or self._is_gone
             if given is not None:
                 self._is_unread = True
@@ -119,6 +133,12 @@ class JobRun:
         self._program = Program(self._flow, self.head, given, records, self._services.context)
         self.journal.replay = self._program.replay
         self.operations.children.load(records)
+        self.operations.waits.takes_events = any(record.kind == "event" for record in records)
+        if self.head.crashes:
+            self._crash_guard = CrashGuard(self._services, self.journal, records, self.wake)
+            if (pause := self._crash_guard.pause()) is not None:
+                self._crash_guard = None
+                self.pause(pause)
         self.wake()
 
     # --- what happens ---
@@ -234,7 +254,8 @@ class JobRun:
         self.close_code()
         for step in self.operations.steps.values():
             step.stop()
-        for handle in (self._timer, self._reading):
+        self._leave_crash_guard()
+        for handle in (self._timer, self._reading, self._reading_results):
             if handle is not None:
                 handle.cancel()
         self._free_permits()
@@ -251,6 +272,8 @@ class JobRun:
         elif self._is_closed and self.journal.is_idle:
             self.drop()
             self._runner.job_unloaded(self.head, self._outcome)
+            if self._outcome is not None and self.operations.waits.takes_events:
+                self._services.tasks.spawn(report_unread_events(self._services, self.head))
         elif self._is_closed:
             self.journal.flush()
         elif self.journal.rows.needs_write:
@@ -264,7 +287,11 @@ class JobRun:
             return
         try:
             if self._close_reason is None and self._program is not None:
-                self._run_code(self._program)
+                guard = self._crash_guard
+                if guard is None or guard.may_advance(self.operations):
+                    self._run_code(self._program)
+                elif self._is_released:
+                    self._close_reason = "released"
             if self._close_reason is not None:
                 self._close()
         except Exception:  # noqa: BLE001  # it must not stop other jobs
@@ -282,6 +309,9 @@ class JobRun:
             self._take_changes(program)
             if isinstance(event, str):
                 break
+            if isinstance(event, ReadResult):
+                self._read_results_soon(event)
+                return
             if isinstance(event, Start):
                 self._note_caught_up(program)
                 for call in event.calls:
@@ -302,6 +332,20 @@ class JobRun:
             if is_over():
                 break
         self.head.status = "running"  # so that a shutdown queues it
+        self.wake()
+
+    def _read_results_soon(self, needed: ReadResult) -> None:
+        self.head.status = "running"  # so that a shutdown queues it
+        if self._reading_results is None:
+            self._reading_results = self._services.tasks.spawn(self._read_results(needed))
+
+    async def _read_results(self, needed: ReadResult) -> None:
+        assert self._large_results is not None
+        try:
+            await self._large_results.read_page(needed.record)
+        except CodecError as error:
+            self.pause(needed.pause(error))
+        self._reading_results = None
         self.wake()
 
     def _take_changes(self, program: Program) -> None:
@@ -373,6 +417,9 @@ class JobRun:
         operations = self.operations
         waits = self.operations.waits
         head = self.head
+        guard = self._crash_guard
+        if guard is not None and self._reading is None and guard.note_waiting(operations):
+            self._crash_guard = None
         is_busy = operations.is_busy
         is_waiting = not (is_busy or operations.has_work)
         head.status = "waiting" if is_waiting else "running"
@@ -479,6 +526,8 @@ class JobRun:
         """Close the code, and make the last write when the steps in flight have finished."""
         operations = self.operations
         self.close_code()
+        if operations.is_busy:  # other jobs must not wait for its steps
+            self._leave_crash_guard()
         for step in operations.steps.values():
             step.hold_back()
         self._services.capacity.note_use(self.head, self.needing_slots)
@@ -492,6 +541,11 @@ class JobRun:
         self._close_reason = self._close_reason or "released"
         if self._program is not None:
             self._program.close()
+
+    def _leave_crash_guard(self) -> None:
+        guard, self._crash_guard = self._crash_guard, None
+        if guard is not None:
+            guard.leave()
 
     def _free_permits(self) -> None:
         for permit in self.permits:
@@ -515,6 +569,7 @@ class JobRun:
             self._outcome = journal.rows.terminate(records, now, self._services.retention_s)
         else:
             self._release_rows(now)
+        self._leave_crash_guard()
         journal.rows.is_changed = True
 
     def _release_rows(self, now: float) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.connection import StoreConnection
@@ -158,6 +158,8 @@ class Journal:
         record.data = data
         if record.seq in self.replay.records:
             self.rows.save_result(record, data)
+            if record.is_large:
+                record.size = len(data)
 
     def receive(self, record: Record) -> None:
         """Record that the code receives a result now."""
@@ -183,6 +185,19 @@ class Journal:
         """Delete a record."""
         self.replay.remove(record)
         self.rows.discard(record)
+
+    def drop_attempts(self, backoff: Record, dropped: Mapping[Record, Record | None]) -> None:
+        """Delete the records of failed attempts, for which a backoff stands from now on. Each comes
+        with the record that counts it.
+        """
+        for record, kept in dropped.items():
+            if kept is not None:
+                kept.dropped_attempts += record.attempts + record.dropped_attempts
+                self.save(kept)
+            for each in self.replay.drop_attempt(record):
+                self.rows.discard(each)
+        # Or a replay could use their numbers again, and so the ids of their children.
+        backoff.last_number = self.replay.next_number()
 
     def stop(self) -> Record:
         """Record that the function is cancelled now."""

@@ -110,7 +110,9 @@ class Operations:
         )
 
     def _checkpoint(self, call: Call) -> None:
-        """Record the start of a loop, or replace an iteration's records by its result."""
+        """Record the start of a loop, or replace the records of an iteration by its result, or
+        those of a failed attempt by the number of failures.
+        """
         journal = self._journal
         record = call.record
         if record is None:
@@ -121,6 +123,8 @@ class Operations:
             except CodecError as error:
                 self._run.pause(pause_for(error, f"the value of loop {call.name!r}", call.name))
                 return
+            if record.kind == "backoff":
+                journal.drop_attempts(record, call.subject)
             for each in journal.replay.finish_iteration(record):
                 journal.rows.discard(each)
             journal.succeed(record, data)
@@ -276,9 +280,11 @@ class Operations:
         return True
 
     def _timer_result(self, call: Call) -> bytes:
-        """Return the length of a sleep. For a timeout, return the name of a step within it whose
-        outcome is unknown.
+        """Return the length of a sleep, or the value of a backoff. For a timeout, return the name
+        of a step within it whose outcome is unknown.
         """
+        if call.kind == "backoff" and call.value is not None:
+            return values.dump(call.value)
         if call.kind == "sleep" and call.record is not None:
             return call.record.inline
         for inner in call.subject[1].calls if call.kind == "timeout" else ():

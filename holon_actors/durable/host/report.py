@@ -67,6 +67,14 @@ class Report:
         self.missed[schedule] += number
         _log.warning("schedule %r skips %d missed time(s): %s", schedule, number, reason)
 
+    def unread_event(self, head: Head, event: Event) -> None:
+        """Note a job that has finished with an event in its inbox."""
+        _log.warning(
+            "job %r has finished without receiving event %r: `describe` shows its unread events",
+            head.id,
+            event.name,
+        )
+
     def invalid_event(self, head: Head, event: Event) -> None:
         """Note an event that was rejected as invalid."""
         self.invalid_events[head.flow] += 1

@@ -40,6 +40,7 @@ class Waits:
         self.stopping: dict[bytes, Record] = {}  # the cancelled children, by their nonce
         self.is_cancelled = False
         self.is_terminated = False
+        self.takes_events = False  # the job has waited for one
         self.read_at = 0.0  # the store's time at the last read
         self._job = head.id, head.nonce
         self._timers: list[tuple[float, int, Call]] = []
@@ -61,6 +62,7 @@ class Waits:
         if child_nonce is not None:
             self._by_nonce[child_nonce] = call
         elif call.kind == "event":
+            self.takes_events = True
             self._by_name.setdefault(call.name, {})[call] = None
             self._note_first(call.name)
         if call.record.due is not None:

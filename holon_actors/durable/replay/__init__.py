@@ -1,19 +1,21 @@
 """Runs the code of a job against its records. No I/O, and no clock."""
 
-from holon_actors.durable.replay.calls import Call, Limit, Permit, Step
+from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, Limit, Permit, Step
 from holon_actors.durable.replay.compiling import compiled, mark_as_message
 from holon_actors.durable.replay.handlers import is_supported as can_find_cleanup
 from holon_actors.durable.replay.matching import Pause, Replay, Start
-from holon_actors.durable.replay.program import Finished, Program, pause_for
+from holon_actors.durable.replay.program import Finished, Program, ReadResult, pause_for
 from holon_actors.durable.replay.registry import Registry, flows_named_in
 
 __all__ = [
+    "LATE_ATTEMPT",
     "Call",
     "Finished",
     "Limit",
     "Pause",
     "Permit",
     "Program",
+    "ReadResult",
     "Registry",
     "Replay",
     "Start",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.tasks import JobTask
 
 __all__ = [
+    "LATE_ATTEMPT",
     "Attempts",
     "Barrier",
     "Call",
@@ -27,6 +28,8 @@ __all__ = [
     "Watch",
     "current_place",
 ]
+
+LATE_ATTEMPT = "/retry "  # in the scope of the records that a `retry` may delete
 
 
 class Limit(NamedTuple):
@@ -74,12 +77,13 @@ class Key:
 
 
 class Attempts:
-    """The keys of the steps within one call of a `retry`. Each attempt gets the same ones."""
+    """The keys and records within one call of a `retry`. Each attempt gets the same keys."""
 
     def __init__(self, outer: Attempts | None) -> None:
         self._outer = outer
         self._keys: dict[object, list[Key]] = {}
         self._used: dict[object, int] = {}
+        self._records: dict[Record, None] = {}
 
     def key_for(self, identity: object, new: Key) -> Key:
         """Return the key of the next call with this identity."""
@@ -94,6 +98,24 @@ class Attempts:
         """Start the next attempt."""
         self._used.clear()
 
+    def note(self, record: Record) -> None:
+        """Note the record of a call that the code no longer waits for."""
+        self._records[record] = None
+        if self._outer is not None:
+            self._outer.note(record)
+
+    def take_records(self) -> list[Record]:
+        """Return the records that were noted since the last call."""
+        records, self._records = self._records, {}
+        return list(records)
+
+    def forget(self, records: list[Record]) -> None:
+        """Forget deleted records, also in the retries around this one."""
+        for record in records:
+            self._records.pop(record, None)
+        if self._outer is not None:
+            self._outer.forget(records)
+
 
 @dataclass(slots=True, eq=False)
 class Watch:
@@ -101,6 +123,12 @@ class Watch:
 
     calls: dict[Call, None] = field(default_factory=dict)
     has_lost: bool = False
+
+    def forget_discarded(self, records: Container[int]) -> None:
+        """Forget the finished calls whose records are not among these numbers."""
+        for call in [call for call in self.calls if call.future.done()]:
+            if call.record is None or call.record.seq not in records:
+                del self.calls[call]
 
 
 @dataclass(slots=True, eq=False)
@@ -122,6 +150,7 @@ class Place(NamedTuple):
     permits: tuple[Permit, ...] = ()
     task_sets: tuple[set[object], ...] = ()  # for each loop around it, the tasks started in it
     is_shielded: bool = False  # by `flows.shield`
+    late_attempt: str = ""  # a part of the scope of records, but not of idempotency keys
 
 
 current_place: ContextVar[Place] = ContextVar("holon_job_place")
@@ -138,7 +167,8 @@ class Call:
     place: Place
     future: asyncio.Future[Any]  # of the job's loop
     # For a step its `Step`, for a child its flow, for a wait its body, for a backoff a function
-    # that returns the seconds, and for a timeout the seconds and its `Watch`.
+    # that returns the seconds, and for a timeout the seconds and its `Watch`. For the "loop" call
+    # of a `retry`, the records to delete.
     subject: Any = None
     value: Any = None
     context: Context | None = None
@@ -163,7 +193,7 @@ class Call:
     @property
     def scope(self) -> str:
         """See `Record.scope`."""
-        return self.place.scope
+        return self.place.scope + self.place.late_attempt
 
     @property
     def has_lost(self) -> bool:

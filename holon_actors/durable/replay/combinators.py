@@ -9,7 +9,8 @@ from functools import partial
 from typing import Any
 
 from holon_actors.durable.codec import value_digest, values
-from holon_actors.durable.replay.calls import Attempts, Place, Watch, current_place
+from holon_actors.durable.replay.calls import Attempts, Call, Place, Watch, current_place
+from holon_actors.durable.replay.late_attempts import ATTEMPTS_KEPT, LateAttempts
 from holon_actors.durable.replay.tasks import JobTask, current_job_task
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok
@@ -98,15 +99,22 @@ def _retry(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     body: Any = flow.body
     (call,) = calls
 
+    async def back_off(arguments: tuple[Callable[[float], float], int | None]) -> tuple[Call, Any]:
+        wait_s, failed = arguments
+        program = current_place.get().program
+        backoff = program.request("backoff", name, subject=wait_s, value=failed)
+        return backoff, await program.result_of(backoff)
+
     async def run(value: Any) -> Any:
         place = current_place.get()
         attempts = Attempts(place.attempts)
-        program = place.program
+        inside = place._replace(attempts=attempts)
+        late: LateAttempts | None = None
         failed = 0
         is_cancelled = _watch_cancellations()
         while True:
             try:
-                return await run_at(place._replace(attempts=attempts), call, value)
+                return await run_at(inside, call, value)
             except Exception as error:
                 failed += 1
                 is_final = isinstance(error, AnyOutcomeUnknown) or is_cancelled()
@@ -114,7 +122,17 @@ def _retry(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
                     raise
                 # Drawn and logged when the backoff starts, and so not again in a replay.
                 wait_s = partial(body._next_wait_s, failed, error)
-            await program.result_of(program.request("backoff", name, subject=wait_s))
+            if late is not None:
+                await run_at(inside, back_off, (wait_s, None))
+                inside = await late.drop_failed(failed)
+            else:
+                backoff, counted = await back_off(
+                    (wait_s, failed if failed >= ATTEMPTS_KEPT else None)
+                )
+                if counted is not None:  # a backoff that 0.2.0 has finished has no result
+                    failed = counted
+                    late = LateAttempts(inside, backoff, flow, value)
+                    inside = late.place_after(failed)
             attempts.start_next()
 
     return run
@@ -354,16 +372,10 @@ def _iterating(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             checkpoint = program.request("loop", name, value=state, has_effects=True, record=record)
             saved, value = await program.result_of(checkpoint)
             for watch in outer.watches:  # a loop may run for years
-                for call in [call for call in watch.calls if _is_discarded(call)]:
-                    del watch.calls[call]
+                watch.forget_discarded(program.replay.records)
         return value
 
     return run
-
-
-def _is_discarded(call: Any) -> bool:
-    records = call.place.program.replay.records
-    return bool(call.loop and call.future.done() and getattr(call.record, "seq", 0) not in records)
 
 
 _SPECIAL: dict[str, Callable[[AnyFlow, Calls, str], AsyncCall]] = {

@@ -17,7 +17,7 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import NamedTuple
 
-from holon_actors.durable.replay.calls import Call
+from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call
 from holon_actors.durable.replay.sleeps import AddedSleeps, past_removed_sleeps
 from holon_actors.durable.rows import Record
 
@@ -55,7 +55,9 @@ class Replay:
         self.exempted: list[Record] = []  # for the caller to take and store
         self._is_forced = is_forced
         every = self.records.values()
-        self._last = max((max(each.seq, each.order or 0) for each in every), default=0)
+        self._last = max(
+            (max(each.seq, each.order or 0, each.last_number) for each in every), default=0
+        )
         received = sorted((each for each in every if each.order), key=lambda each: each.order or 0)
         self._order = deque(received)
         self._by_loop: dict[int, dict[int, Record]] = {}
@@ -187,6 +189,15 @@ class Replay:
             if record.kind == "loop":
                 removed += self.finish_iteration(record)
         return removed
+
+    def drop_attempt(self, record: Record) -> list[Record]:
+        """Forget a record of a failed attempt. Returns it, and for a loop also those within it."""
+        if record.seq not in self.records:
+            return []
+        if LATE_ATTEMPT in record.scope:
+            self._counts.get(record.loop, {}).pop(_identity(record), None)
+        self.remove(record)
+        return [record, *self.finish_iteration(record)]
 
     # --- decisions ---
 

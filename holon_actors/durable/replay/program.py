@@ -31,11 +31,22 @@ from holon_actors.flows.wiring import note_path
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.asyncio_private import running_loop
 
-__all__ = ["BUSY", "Finished", "Program", "pause_for"]
+__all__ = ["BUSY", "Finished", "Program", "ReadResult", "pause_for"]
 
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
 _NOTED_MAX = 5
+
+
+class ReadResult(NamedTuple):
+    """The code receives a large result next, which has to be read into `record.data` first."""
+
+    record: Record
+
+    def pause(self, error: Exception) -> Pause:
+        """Return the pause for a failure to read it."""
+        name = self.record.name
+        return Pause("codec", name, f"the result of step {name!r} cannot be read: {error}")
 
 
 class Finished(NamedTuple):
@@ -77,6 +88,7 @@ class Program(Recorder):
         self.stop_record: Record | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
         self._pause: Pause | None = None
+        self._unread: Call | None = None  # whose result is next, and is not in memory
         self.input: Any = ...  # once it has been read
         self.failures = Failures(self.replay.records, head.nonce)
         self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
@@ -103,11 +115,13 @@ class Program(Recorder):
 
     def advance(
         self, must_yield: Callable[[], bool] = bool
-    ) -> Start | Pause | Finished | str | None:
+    ) -> Start | Pause | Finished | ReadResult | str | None:
         """Run the code and replay results. Returns None if only new results can advance it, and
         `BUSY` after many results or once `must_yield` returns True.
         """
         for _ in range(_RESULTS_PER_TURN):
+            if self._unread is not None and (missing := self._deliver_unread(self._unread)):
+                return missing
             self.code.run_turn()
             if self._loop.rejected is not None:
                 return self._not_a_step(self._loop.rejected)
@@ -131,9 +145,12 @@ class Program(Recorder):
         return BUSY
 
     def deliver(self, call: Call) -> None:
-        """Give a call the result in its record."""
+        """Give a call the result in its record, or leave that to `advance` if it is not read."""
         record = call.record
         assert record is not None
+        if record.is_large and not record.data:
+            self._unread = call
+            return
         self.replay.forget(call)
         self.code.cancellations.protects_cleanup = record.protects_cleanup
         data, record.data = record.data, b""
@@ -150,6 +167,14 @@ class Program(Recorder):
             self._pause = pause_for(unreadable, what, call.name)
             self._loop.is_unwinding = True
 
+    def _deliver_unread(self, call: Call) -> ReadResult | None:
+        assert call.record is not None
+        if not call.record.data:
+            return ReadResult(call.record)
+        self._unread = None
+        self.deliver(call)
+        return None
+
     def stop(self, record: Record) -> None:
         """Cancel the function."""
         self.stop_record = record
@@ -158,6 +183,7 @@ class Program(Recorder):
 
     def close(self) -> None:
         """Unwind the code. Its `finally` blocks start no step."""
+        self._unread = None
         if not self._loop.is_closing:
             self.code.close()
 
@@ -260,6 +286,8 @@ class Program(Recorder):
     def withdraw(self, call: Call) -> None:
         """Stop waiting for a call, unless it has its result."""
         call.future.cancel()
+        if call.place.attempts is not None and call.record is not None:
+            call.place.attempts.note(call.record)
         if self._loop.is_unwinding or running_loop() is not self._loop:
             return
         if call.future.cancelled():

@@ -173,6 +173,7 @@ class Resumption:
             if head.timeout_s is not None and head.deadline is not None and head.deadline <= now:
                 head.deadline = now + head.timeout_s
         head.is_forced = self._force
+        head.crashes = head.code_crashes = 0
         if head.status == "failed":
             job.put(keys.outcome(head.id), None)
             job.put(keys.messages(head.id, head.nonce), None)

@@ -1,0 +1,106 @@
+"""Finds the job whose own code crashes the process, among all that were in memory at the time.
+
+A job counts the crashes of its owners until its code has got past the place where it was. From the
+second one on, such jobs run their code one at a time, and each commits beforehand that it does. So
+a crash is blamed on one job at most, and only while its code runs or replays. Other jobs, and these
+once they have got past that place, make no further commit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+
+from holon_actors.durable.claiming import Release
+from holon_actors.durable.host.journal import Journal
+from holon_actors.durable.host.operations import Operations
+from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.replay import Limit, Pause
+from holon_actors.durable.rows import Record
+
+__all__ = ["CrashGuard"]
+
+_CRASHES_TO_ISOLATE = 2
+_CRASHED_JOBS = Limit("crashed jobs", 1, "jobs that were in memory during crashes")
+# By the number of crashes that it was blamed for: how long a job waits before its code runs. They
+# differ, so that crashes with another cause do not hit the same moment again, and are shorter than
+# those of steps, which would be blamed too. After the last one, the job pauses.
+_DELAYS_S = (0.0, 0.1, 0.6)
+
+
+class CrashGuard:
+    """Decides when the code of a job may run after crashes. `wake` is called once it may."""
+
+    def __init__(
+        self,
+        services: JobServices,
+        journal: Journal,
+        records: Iterable[Record],
+        wake: Callable[[], None],
+    ) -> None:
+        self._services = services
+        self._journal = journal
+        self._head = journal.head
+        self._wake = wake
+        self._interrupted = {record for record in records if record.status == "interrupted"}
+        self._has_replayed = False
+        self._entering: asyncio.Task[None] | None = None
+        self._release: Release | None = None  # from the commit of its count on
+        self._may_run = False
+
+    def pause(self) -> Pause | None:
+        """Return the pause of a job whose code must not run again."""
+        if self._head.code_crashes < len(_DELAYS_S):
+            return None
+        detail = (
+            f"its own code, outside of any step, was running during {self._head.code_crashes}"
+            " crashes in a row: check whether it runs out of memory, exits its process or never"
+            " returns, also while its input or a result is decoded"
+        )
+        return Pause("poison", None, detail)
+
+    def may_advance(self, operations: Operations) -> bool:
+        """Return whether the job may advance now. If not, prepare for that."""
+        if self._may_run or self._head.crashes < _CRASHES_TO_ISOLATE:
+            return True
+        if self._entering is None:
+            if self._has_replayed and not operations.results:
+                return True
+            self._entering = self._services.tasks.spawn(self._enter())
+        return False
+
+    async def _enter(self) -> None:
+        head = self._head
+        await asyncio.sleep(_DELAYS_S[head.code_crashes])
+        limits = self._services.steps.limits
+        self._release = await limits.acquire(_CRASHED_JOBS, -head.code_crashes, None)
+        head.code_crashes += 1
+        self._journal.rows.is_changed = True
+        is_durable = self._journal.durable()
+        self._journal.flush()
+        self._may_run = await is_durable
+        self._wake()
+
+    def note_waiting(self, operations: Operations) -> bool:
+        """Note that the code has received all that there is. Returns True if it has got past the
+        place of the last crash, which may be behind a step that was in flight.
+        """
+        self._has_replayed = True
+        self.leave()
+        calls = (*operations.steps, *operations.pending)
+        if any(call.record in self._interrupted for call in calls):
+            return False
+        self._head.crashes = 0
+        return True
+
+    def leave(self) -> None:
+        """Note that the code has stopped running, and let the next job in once that is durable."""
+        if self._entering is not None:
+            self._entering.cancel()
+        release = self._release
+        if release is not None:
+            self._head.code_crashes = 0 if self._may_run else self._head.code_crashes - 1
+            self._journal.rows.is_changed = True
+            self._journal.durable().add_done_callback(lambda _: release())
+        self._entering = self._release = None
+        self._may_run = False
