@@ -12,6 +12,7 @@ from holon_actors.durable.client import (
     InvalidEvent,
     ScheduleInfo,
     StepInfo,
+    UnreadEvent,
 )
 from holon_actors.durable.codec import ValueTooLarge
 from holon_actors.durable.connection import shared_system as shared_system
@@ -56,5 +57,6 @@ __all__ = [
     "StateUnreadable",
     "StepInfo",
     "StoreUnavailable",
+    "UnreadEvent",
     "ValueTooLarge",
 ]

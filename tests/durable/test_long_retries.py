@@ -20,7 +20,7 @@ def retried(part, times=100, delay="1min"):
 
 
 async def records_of(world, job):
-    return await read_records(StoreConnection(world.sim.store()), job.id, results=False)
+    return await read_records(StoreConnection(world.sim.store()), job.id)
 
 
 @pytest.mark.parametrize("delay", ["1s", "1min"])

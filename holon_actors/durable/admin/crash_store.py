@@ -124,7 +124,7 @@ class CrashStore:
         """Return the records of all unfinished jobs, in the order of their start."""
         records = []
         for head in await self._unfinished():
-            records += await read_records(self._jobs.connection, head.id, results=False)
+            records += await read_records(self._jobs.connection, head.id)
         return sorted(records, key=lambda each: each.started_at)
 
 

@@ -95,9 +95,7 @@ class Timers:
         if head.owner is not None or self._is_other_engine(head.last_owner):
             return []
         if head.status not in FINISHED and termination is not None:
-            stopped = await read_records(
-                connection, head.id, results=False, retry_config_errors=True
-            )
+            stopped = await read_records(connection, head.id, retry_config_errors=True)
             job.terminate(stopped, connection.now(), self._retention_s)
         elif head.status not in FINISHED:
             is_cancelled = cancellation is not None

@@ -16,7 +16,12 @@ from holon_actors.durable.client.new_jobs import (
 from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.client.queue_sizes import measure_queue
 from holon_actors.durable.client.records import read_records, records_to_stop
-from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, StepInfo
+from holon_actors.durable.client.reports import (
+    DurableJobDetails,
+    InvalidEvent,
+    StepInfo,
+    UnreadEvent,
+)
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
@@ -35,6 +40,7 @@ __all__ = [
     "ScheduleInfo",
     "StepInfo",
     "StoreConnection",
+    "UnreadEvent",
     "Unreadable",
     "cancelled_child",
     "check_can_be_job",

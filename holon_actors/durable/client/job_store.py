@@ -15,7 +15,14 @@ from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.outcomes import Outcomes, not_found
 from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.client.records import read_records, records_to_stop
-from holon_actors.durable.client.reports import DurableJobDetails, InvalidEvent, info_of, steps_of
+from holon_actors.durable.client.reports import (
+    DurableJobDetails,
+    InvalidEvent,
+    info_of,
+    steps_of,
+    unread_events_of,
+    unread_events_range,
+)
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.connection import StoreConnection
@@ -217,12 +224,12 @@ class JobStore:
         """Return a job with its steps. Raises `JobNotFound`."""
         connection = self.connection
         head = (await self.find(job_id)).head
-        records = await read_records(connection, job_id, results=False)
+        records = await read_records(connection, job_id)
         ranges = [keys.under(keys.invalid_events(job_id, head.nonce), _INVALID_EVENTS_SHOWN)]
-        ranges += [keys.under(keys.LEASES)]
+        ranges += [unread_events_range(head), keys.under(keys.LEASES)]
         ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
         snapshot = await connection.read(ranges)
-        invalid, leases, *outcome = snapshot.rows
+        invalid, unread, leases, *outcome = snapshot.rows
         (head,) = await with_paused_children(connection, [head])
         info = info_of(head)
         reason = head.pause_reason
@@ -246,6 +253,7 @@ class JobStore:
             parent=head.parent[0] if head.parent else None,
             caller=head.caller,
             paused_child=head.paused_child,
+            unread_events=unread_events_of(unread),
         )
 
     async def newest(

@@ -70,7 +70,7 @@ async def _prepare_resume(
     connection: StoreConnection, job: JobRows, *, force: bool
 ) -> list[JobRows]:
     """Change a job if it has stopped. Returns the children that may have to change too."""
-    records = await read_records(connection, job.head.id, results=False)
+    records = await read_records(connection, job.head.id)
     running = await _children_of(connection, [each for each in records if each.has_open_child])
     following = [
         child
@@ -124,7 +124,7 @@ async def _terminate(
     """Finish a job, unless it has finished. Returns it with the records of its open children."""
     while True:
         head = job.head
-        records = await read_records(connection, head.id, results=False)
+        records = await read_records(connection, head.id)
         if head.status not in FINISHED:
             job.terminate(records, connection.now(), retention_s)
             if not await connection.write(job.write(connection.new_row_version())):

@@ -7,32 +7,22 @@ from holon_actors.durable.rows import Head, Peers, Record, keys
 
 __all__ = ["read_records", "records_to_stop"]
 
-_RESULTS_PAGE = 16  # each may have 16 MB
-
 
 async def read_records(
     connection: StoreConnection,
     job_id: str,
     *,
-    results: bool = True,
     retry_config_errors: bool = False,
 ) -> list[Record]:
-    """Return the records of a job. Without `results`, they lack the large ones."""
-    found = {}
+    """Return the records of a job. They lack the results that are large."""
+    found = []
     wanted = keys.under(keys.records(job_id))
     async for rows in connection.scan(wanted, retry_config_errors=retry_config_errors):
         for row in rows:
             record = Record.of(row.value)
             record.data = record.inline
-            found[keys.number(record.seq)] = record
-    if results and any(record.is_large for record in found.values()):
-        wanted = keys.under(keys.results(job_id))
-        pages = connection.scan(wanted, _RESULTS_PAGE, retry_config_errors=retry_config_errors)
-        async for rows in pages:
-            for row in rows:
-                if (owner := found.get(row.key[-8:])) is not None:
-                    owner.data = row.value
-    return list(found.values())
+            found.append(record)
+    return found
 
 
 async def records_to_stop(
@@ -43,9 +33,7 @@ async def records_to_stop(
         return None
     if head.parent is not None and await _has_engine_above(connection, head, peers):
         return None
-    return await read_records(
-        connection, head.id, results=False, retry_config_errors=retry_config_errors
-    )
+    return await read_records(connection, head.id, retry_config_errors=retry_config_errors)
 
 
 async def _has_engine_above(connection: StoreConnection, head: Head, peers: Peers) -> bool:

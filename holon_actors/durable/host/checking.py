@@ -47,9 +47,7 @@ async def check_job(
         before, given = await read([keys.head(head.id), keys.job_input(head.id)])
         if given is None:
             return None
-        records = await read_records(
-            connection, head.id, results=False, retry_config_errors=retry_config_errors
-        )
+        records = await read_records(connection, head.id, retry_config_errors=retry_config_errors)
         if len(records) >= _ONE_READ and await read([keys.head(head.id)]) != [before]:
             continue
         results = LargeResults(

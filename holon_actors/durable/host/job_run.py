@@ -111,9 +111,7 @@ class JobRun:
             return
         try:
             (given,) = await connection.get([keys.job_input(job_id)], retry_config_errors=True)
-            records = await read_records(
-                connection, job_id, results=False, retry_config_errors=True
-            )
+            records = await read_records(connection, job_id, retry_config_errors=True)
             self._large_results = LargeResults(
                 connection, job_id, records, retry_config_errors=True
             )
