@@ -8,10 +8,10 @@ import random
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from contextvars import Context, copy_context
-from dataclasses import dataclass
 
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.connection.store_clock import StoreClock
+from holon_actors.durable.connection.write_queue import BATCH_WRITES, QueuedWrite, WriteQueue
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
@@ -23,20 +23,10 @@ __all__ = ["POLL_S", "StoreConnection"]
 
 POLL_S = 0.2  # between two polls for what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
-_BATCH_WRITES = 1_000
-_BATCH_BYTES = 16 << 20
 _HALVED_MIN = 16  # writes
 _PAGE = 1_000  # rows
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-@dataclass(slots=True)
-class _Queued:
-    write: Write
-    applied: asyncio.Future[bool]
-    retries_config_errors: bool
-    is_repeated: bool = False  # an earlier attempt may have been applied
 
 
 class StoreConnection:
@@ -58,8 +48,8 @@ class StoreConnection:
         self._failures: dict[str, str] = {}  # by operation
         self._context = context or copy_context()
         self._clock = StoreClock()
-        self._queue: list[_Queued] = []
-        self._batch: list[_Queued] = []  # in flight
+        self._queue = WriteQueue()
+        self._batch: list[QueuedWrite] = []  # in flight
         self._committer: asyncio.Task[None] | None = None
         self._last_commit = (0.0, 0.0)  # when it started and finished
         self._last_ordered = 0.0
@@ -150,44 +140,92 @@ class StoreConnection:
         has another version than expected, also if another writer has changed it since this write
         was applied without a response.
         """
-        queued = _Queued(write, self.loop.create_future(), retry_config_errors)
-        self._queue.append(queued)
+        queued = QueuedWrite(write, self.loop.create_future(), retry_config_errors)
+        self._queue.waiting.append(queued)
+        self._start_committer()
+        return queued.applied
+
+    async def write_now(self, write: Write, *, retry_config_errors: bool = False) -> bool:
+        """Commit a write alone, without waiting for those in the queue. The result is False if the
+        guarded row has another version than expected, also if a failed attempt was applied.
+        """
+        failed = 0
+        while True:
+            try:
+                (is_applied,) = await self.store.commit([write])
+            except (StoreFailure, ConfigError) as error:
+                if isinstance(error, ConfigError) and not retry_config_errors:
+                    raise
+                failed += 1
+                await self._back_off("write_now", error, failed)
+            else:
+                self._note_success("write_now")
+                return is_applied
+
+    def _start_committer(self) -> None:
         if self._committer is None:
             task = self.loop.create_task(self._commit(), context=self._context.copy())
             self._committer = None if task.done() else task  # an eager task may have finished
-        return queued.applied
 
     async def _commit(self) -> None:
         task = asyncio.current_task()
-        failed = 0
-        max_writes = self._first_batch_size()
         try:
-            while batch := self._next_batch(max_writes):
-                self._batch = batch
-                max_writes = _BATCH_WRITES
-                started = self.local_time()
-                try:
-                    await self._commit_batch(batch)
-                except (StoreFailure, ConfigError) as error:
-                    self._requeue(batch, error)
-                    failed += 1
-                    if self._queue:
-                        await self._back_off("commit", error, failed)
-                except Exception as error:  # noqa: BLE001  # later writes must not wait for ever
-                    self._fail_batch(batch, error)
-                else:
-                    failed = 0
-                    self._note_success("commit")
-                    self._last_commit = started, self.local_time()
-                    self.on_commit(self._last_commit[1] - started)
+            await self._commit_all()
+        except BaseException:
+            if self._committer is task:
+                for queued in self._unfinished():
+                    queued.applied.cancel()
+            raise
         finally:
             if self._committer is task:
-                for queued in (*self._batch, *self._queue):  # if the task was cancelled
-                    queued.applied.cancel()
                 self._committer = None
                 self._batch = []
 
-    def _fail_batch(self, batch: list[_Queued], error: Exception) -> None:
+    async def _commit_all(self) -> None:
+        failed = 0
+        max_writes = self._first_batch_size()
+        while batch := self._queue.take_batch(max_writes):
+            self._batch = batch
+            max_writes = BATCH_WRITES
+            started = self.local_time()
+            try:
+                await self._commit_batch(batch)
+            except (StoreFailure, ConfigError) as error:
+                failed += 1
+                if (cause := self._requeue(batch, error)) is not None:
+                    self._delay(cause, error, self.local_time() - started)
+                elif self._queue.waiting:
+                    await self._back_off("commit", error, failed)
+            except Exception as error:  # noqa: BLE001  # later writes must not wait for ever
+                self._fail_batch(batch, error)
+            else:
+                failed = 0
+                self._queue.note_success()
+                self._note_success("commit")
+                self._last_commit = started, self.local_time()
+                self.on_commit(self._last_commit[1] - started)
+
+    def _delay(self, queued: QueuedWrite, error: Exception, took_s: float) -> None:
+        """Leave the store to the other writes for as long as this one has taken to fail."""
+
+        def retry() -> None:
+            queued.is_delayed = False
+            if self._queue.waiting:
+                self._start_committer()
+
+        if not queued.is_reported:
+            queued.is_reported = True
+            name = self.store.name
+            _log.warning(
+                "store %s: the write of %r fails, retrying: %s", name, queued.write.key, error
+            )
+        queued.is_delayed = True
+        self.loop.call_later(max(took_s, POLL_S), retry, context=self._context)
+
+    def _unfinished(self) -> list[QueuedWrite]:
+        return [*self._batch, *self._queue.waiting]
+
+    def _fail_batch(self, batch: list[QueuedWrite], error: Exception) -> None:
         _log.error("store %s: internal error in a commit", self.store.name, exc_info=error)
         for queued in batch:
             if queued.retries_config_errors:
@@ -203,36 +241,11 @@ class StoreConnection:
         pays if they take longer to run than to commit.
         """
         (started, finished) = self._last_commit
-        waiting = len(self._queue)
+        waiting = len(self._queue.waiting)
         is_halved = waiting >= _HALVED_MIN and 0 < finished - started < self.local_time() - finished
-        return min((waiting + 1) // 2, _BATCH_WRITES) if is_halved else _BATCH_WRITES
+        return min((waiting + 1) // 2, BATCH_WRITES) if is_halved else BATCH_WRITES
 
-    def _next_batch(self, max_writes: int) -> list[_Queued]:
-        """Take the first writes from the queue. A write that shares a key with an earlier one stays
-        for a later batch.
-        """
-        batch: list[_Queued] = []
-        later: list[_Queued] = []
-        seen: set[bytes] = set()
-        size = 0
-        for at, queued in enumerate(self._queue):
-            if len(batch) + len(later) >= max_writes or size >= _BATCH_BYTES:
-                later += self._queue[at:]
-                break
-            if queued.applied.done():
-                continue
-            write = queued.write
-            touched = [write.key, *write.deletes]
-            size += len(write.value or b"")
-            for key, value in write.puts:
-                touched.append(key)
-                size += len(value)
-            (batch if seen.isdisjoint(touched) else later).append(queued)
-            seen.update(touched)
-        self._queue = later
-        return batch
-
-    async def _commit_batch(self, batch: list[_Queued]) -> None:
+    async def _commit_batch(self, batch: list[QueuedWrite]) -> None:
         results = await self.store.commit([queued.write for queued in batch])
         unsure = []
         for queued, applied in zip(batch, results, strict=True):
@@ -249,24 +262,23 @@ class StoreConnection:
                 applied = rows[0].stamp == write.stamp if rows else write.value is None
                 queued.applied.set_result(applied)
 
-    def _requeue(self, batch: list[_Queued], error: Exception) -> None:
+    def _requeue(self, batch: list[QueuedWrite], error: Exception) -> QueuedWrite | None:
         self.failed_commits += 1
         for queued in batch:
-            queued.is_repeated = True
             is_final = isinstance(error, ConfigError) and not queued.retries_config_errors
             if is_final and not queued.applied.done():
                 queued.applied.set_exception(error)
-        self._queue[:0] = [queued for queued in batch if not queued.applied.done()]
+        return self._queue.put_back(batch)
 
     def detach(self, applied: asyncio.Future[bool]) -> None:
         """Continue a write as background work, because its caller has stopped waiting."""
-        for queued in (*self._batch, *self._queue):
+        for queued in self._unfinished():
             if queued.applied is applied:
                 queued.retries_config_errors = True
 
     def close(self) -> None:
         """Cancel the writes that are not committed yet, except those that a caller waits for."""
-        unfinished = (*self._batch, *self._queue)
+        unfinished = self._unfinished()
         for queued in unfinished:
             if queued.retries_config_errors:
                 queued.applied.cancel()
@@ -274,7 +286,7 @@ class StoreConnection:
             self._committer.cancel()
             self._committer = None
             self._batch = []
-            self._queue = []
+            self._queue.waiting = []
 
     # --- failures ---
 
