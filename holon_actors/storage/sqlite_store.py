@@ -66,7 +66,11 @@ SELECT group_concat(
 FROM (VALUES {{rows}}) AS wanted CROSS JOIN holon_rows AS found
 WHERE found.rowid IN (SELECT rowid {_INSIDE} ORDER BY key {{order}} LIMIT ?)
 """  # noqa: S608 - constants
-_COUNT = "SELECT count(*) FROM (SELECT 1 FROM holon_rows WHERE key >= ? AND key < ? LIMIT ?)"
+_COUNT = f"""
+WITH wanted AS (VALUES {{rows}})
+SELECT group_concat(column1 || ' ' || (SELECT count(*) FROM (SELECT 1 {_INSIDE} LIMIT ?)))
+FROM wanted
+"""  # noqa: S608 - constants
 _FAILED_GUARDS = """
 SELECT group_concat(column1) FROM (VALUES {rows})
 WHERE column3 != coalesce((SELECT stamp FROM holon_rows WHERE key = column2), 0)
@@ -96,6 +100,10 @@ class SqliteStore(ThreadedStore):
     def __init__(self, path: Path, *, create: bool = True) -> None:
         connect = partial(_Connection, path.absolute(), create)
         super().__init__(str(path.absolute()), connect, close_before_fork=True)
+
+    def address(self) -> str:
+        """Return the absolute path of the file."""
+        return self.name
 
 
 class _Connection:
@@ -211,13 +219,24 @@ class _Connection:
                 for found in self._query(_READ.replace("{order}", order), wanted, limit):
                     place, key, stamp, value = found.split(" ")
                     rows[int(place)].append(self._row(bytes.fromhex(key), int(stamp), value))
-            counts = [self._value(_COUNT, *each[:2], _limit(each.limit)) for each in counted]
+            counts = self._counts(counted)
             self._db.execute("COMMIT")
         if self._is_immutable and not self.is_usable():
             raise StoreFailure("another process has opened the file during a read")
         for each, inside in zip(ranges, rows, strict=True):
             inside.sort(reverse=each.reverse)
         return Snapshot(now, rows, counts)
+
+    def _counts(self, counted: Sequence[Range]) -> list[int]:
+        by_limit = defaultdict(list)
+        for at, each in enumerate(counted):
+            by_limit[_limit(each.limit)].append((at, each.start, each.end))
+        counts = [0] * len(counted)
+        for limit, wanted in by_limit.items():
+            for found in self._query(_COUNT, wanted, limit):
+                place, count = found.split(" ")
+                counts[int(place)] = int(count)
+        return counts
 
     def _row(self, key: bytes, stamp: int, value: str) -> Row:
         if value == "-":
