@@ -190,6 +190,8 @@ OUTSIDE = {
     "distributed/backends/replies.py",
     "distributed/worker/gil_watch.py",  # real threads
     "distributed/worker/task_log.py",  # a printed line gets the time of day, as a log record does
+    "durable/claiming/lease_keeper.py",  # it shares a clock with a real process
+    "durable/claiming/lease_keeper_main.py",
 }
 
 

@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterable
 from contextlib import AsyncExitStack, suppress
 from contextvars import Context, copy_context
+from functools import partial
 from types import TracebackType
 from typing import Any, Literal, Self
 
@@ -69,7 +70,8 @@ class DurableEngine(JobClient):
         system: the `ActorSystem` for the engine's actors; by default the engine starts its own.
         max_concurrency: the number of steps that run at once.
         isolation: where a step runs unless it sets its own isolation, as for `Engine`.
-        lease: after this time without a renewal, other engines take over the jobs.
+        lease: other engines take over the jobs when this one has been dead, suspended or cut off
+            from the store for this time.
         retention: how long a job and its id are kept after it has finished.
         labels: what this engine has, for flows with `requires`.
         entities: the `Entity` classes that this engine hosts. Other processes can ask them if
@@ -222,6 +224,7 @@ class DurableEngine(JobClient):
         )
         if self._jobs.connection.had_outage:  # so the other engines have missed renewals too
             runner.leases.note_outage()
+        runner.leases.on_expired = partial(_confirm_ownership, runner)
         scheduler = self._make_scheduler(runner, jobs)
         metrics = EngineMetrics(runner, jobs, self._entities)
         self.system.add_metrics(metrics.read)
@@ -231,6 +234,8 @@ class DurableEngine(JobClient):
         await self._entities.start(runner, jobs, self.system)
         async with jobs.connection.time_limit():
             await runner.leases.renew(retry_config_errors=False)
+            if runner.leases.can_have_keeper:
+                runner.tasks.spawn(runner.leases.run_keeper())
             await scheduler.start()
         jobs.runner = runner
         self._own_jobs = jobs
@@ -346,6 +351,14 @@ async def _first_work(runner: JobRunner) -> None:
             if await runner.poller.poll():
                 break
         await runner.changed_jobs.retry()
+
+
+def _confirm_ownership(runner: JobRunner) -> None:
+    """Drop the jobs that other engines have taken over, which stops their steps. Entities need no
+    such check: each of their turns makes it.
+    """
+    for run in tuple(runner.runs.values()):
+        run.confirm_ownership()
 
 
 def _clean_context(engine: DurableEngine) -> Context:

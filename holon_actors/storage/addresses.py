@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.storage.memory_store import LoopClock, MemoryStore
 from holon_actors.storage.store import Store
 
-__all__ = ["store_at"]
+__all__ = ["address_of", "reopen", "store_at"]
 
 _EXPECTED = 'expected the path of a SQLite file, "sqlite:///PATH", "postgresql://..." or ":memory:"'
 _SQLITE = "sqlite:///"
@@ -39,6 +40,23 @@ def store_at(address: str | os.PathLike[str] | Store, *, create: bool = True) ->
     from holon_actors.storage.sqlite_store import SqliteStore  # noqa: PLC0415 - Python may lack it
 
     return SqliteStore(Path(os.path.expanduser(path)), create=create)  # noqa: PTH111 - never raises
+
+
+def address_of(store: Store) -> Callable[[], str] | None:
+    """Return a function that returns the address for `reopen`, which may contain a password.
+    Returns None if another process cannot open the store, as with any class of the user.
+    """
+    is_built_in = type(store).__module__.startswith(f"{__package__}.")
+    return getattr(store, "address", None) if is_built_in else None
+
+
+def reopen(address: str) -> Store:
+    """Return the existing store at an address from `address_of`."""
+    if address.startswith(_POSTGRES):
+        return _postgres_store(address, create=False)
+    from holon_actors.storage.sqlite_store import SqliteStore  # noqa: PLC0415 - Python may lack it
+
+    return SqliteStore(Path(address), create=False)
 
 
 def _path_of(address: str) -> str:

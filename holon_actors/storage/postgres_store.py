@@ -60,6 +60,7 @@ class PostgresStore(ThreadedStore):
         name = _without_password(url)
         connect = partial(_Connection, name, options, create)
         super().__init__(name, connect, close_before_fork=False)
+        self.address = lambda: url  # a function, so that no dump of attributes shows the password
 
 
 class _Options(dict[str, Any]):

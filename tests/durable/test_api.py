@@ -24,6 +24,7 @@ async def total(order: Order, price: int) -> int:
     return order.count * price
 
 
+@pytest.mark.system
 async def test_a_job_continues_in_the_next_engine_of_a_store(store_url):
     job = flow(flows.wait_for_event("price", int) | str, name="job")
     odd_id = "a/b 'c\" %s \0 \ud800 ü" + "x" * 490

@@ -50,6 +50,7 @@ def test_a_blocking_engine_runs_jobs_and_is_a_client_afterwards():
     assert engine.describe(job.id).info.status == "done"
 
 
+@pytest.mark.system
 def test_a_thread_keeps_waiting_for_a_job_when_its_engine_shuts_down(tmp_path):
     with ThreadPoolExecutor(1) as pool:
         with blocking.DurableEngine(tmp_path / "db", [approval]) as first:
@@ -62,6 +63,7 @@ def test_a_thread_keeps_waiting_for_a_job_when_its_engine_shuts_down(tmp_path):
     first.shutdown()
 
 
+@pytest.mark.system
 def test_threads_and_event_loops_share_a_client_and_leave_no_task(tmp_path):
     client, plain = durable.DurableEngine(tmp_path / "db"), blocking.DurableEngine(tmp_path / "db")
 

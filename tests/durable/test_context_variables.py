@@ -41,6 +41,7 @@ class WaitingGuest(Entity[Visits]):
 
 
 @pytest.mark.parametrize("guest", [SyncGuest, AsyncGuest, WaitingGuest])
+@pytest.mark.system
 async def test_a_turn_sees_no_variables_of_other_turns_hooks_or_callers(guest, tmp_path):
     async with DurableEngine(f"sqlite:///{tmp_path}/store.db", entities=[guest]) as engine:
         visit("caller")

@@ -19,6 +19,7 @@ def store(tmp_path):
     return tmp_path / "bank.db"
 
 
+@pytest.mark.system
 def test_a_blocking_reference_asks_sends_and_reads_the_history(store):
     with blocking.DurableEngine(store, entities=[Account]) as engine:
         ada = engine.ref(Account, "ada")
@@ -33,6 +34,7 @@ def test_a_blocking_reference_asks_sends_and_reads_the_history(store):
     engine.shutdown()
 
 
+@pytest.mark.system
 def test_a_blocking_reference_is_an_ordinary_one_in_a_message_and_blocks_in_a_reply(store):
     class Social(Account):
         def receive(self, message, sender):
@@ -49,6 +51,7 @@ def test_a_blocking_reference_is_an_ordinary_one_in_a_message_and_blocks_in_a_re
         assert state.friend.ask(Deposit(4)) == 4
 
 
+@pytest.mark.system
 def test_a_step_in_a_thread_asks_an_entity_but_a_durable_function_may_not_block(store):
     @flow(isolation="thread")
     def pay(key: str) -> int:
@@ -66,6 +69,7 @@ def test_a_step_in_a_thread_asks_an_entity_but_a_durable_function_may_not_block(
         assert engine.execute(job, "ada") == 6
 
 
+@pytest.mark.system
 def test_another_event_loop_asks_a_host_that_has_no_bind(store):
     async def main():
         async with DurableEngine(store, entities=[Account]) as engine:

@@ -30,6 +30,7 @@ def rows(world, prefix):
     return [row for key, row in world.sim.store().table.rows.items() if key.startswith(prefix)]
 
 
+@pytest.mark.system
 async def test_state_and_ids_outlive_the_engine_under_keys_of_any_text(store_url):
     names = [
         "ada",

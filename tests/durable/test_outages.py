@@ -42,6 +42,7 @@ class Switched:
         return await self.store.commit(writes)
 
 
+@pytest.mark.system
 async def test_a_damaged_file_is_refused_without_retries(tmp_path, caplog):
     path = tmp_path / "store.db"
     async with DurableEngine(path, [add]) as engine:
@@ -54,6 +55,7 @@ async def test_a_damaged_file_is_refused_without_retries(tmp_path, caplog):
     assert "retrying" not in caplog.text
 
 
+@pytest.mark.system
 async def test_after_a_shutdown_the_file_alone_has_every_job(tmp_path):
     for number in range(5):
         path, copy = tmp_path / f"{number}.db", tmp_path / f"copy-{number}.db"
@@ -151,6 +153,30 @@ async def test_an_engine_whose_lease_has_expired_names_its_steps_and_what_to_set
     (line,) = (each for each in lines if "had expired" in each)
     assert "(lease: 10 s)" in line
     assert line.endswith("\"process\", or set a longer `lease`. Steps at that time: 'slow'")
+
+
+@simulated
+async def test_an_engine_that_has_lost_its_lease_stops_the_steps_of_jobs_taken_from_it(world):
+    running = []
+
+    @flow
+    async def job() -> None:
+        running.append(True)
+        try:
+            await asyncio.sleep(600)
+        finally:
+            running.pop()
+
+    node = await world.start(job)
+    await world.client.submit(job)
+    await asyncio.sleep(1)
+    await world.start(job)
+    world.sim.pause(node)
+    await asyncio.sleep(LEASE_S + 2)
+    assert len(running) == 2
+    world.sim.resume(node)
+    await asyncio.sleep(1)
+    assert len(running) == 1
 
 
 @simulated

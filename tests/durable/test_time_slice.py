@@ -55,6 +55,7 @@ async def test_slow_turns_take_separate_iterations_and_keep_their_order(verb, en
     assert max(work.by_iteration.values()) <= 4
 
 
+@pytest.mark.system
 async def test_slow_replays_take_separate_iterations(tmp_path):
     work = SlowWork()
 

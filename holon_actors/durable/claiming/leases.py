@@ -2,27 +2,33 @@
 
 A lease only decides when to take over. What keeps the old owner from writing is the row version of
 each job's row.
+
+The event loop renews the lease. While it is late, a child process does: see `lease_keeper`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from holon_actors import __version__
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming import processes
+from holon_actors.durable.claiming.lease_keeper import LeaseKeeper
+from holon_actors.durable.claiming.lease_keeper_main import OUTAGE
 from holon_actors.durable.connection import Idle, PeriodicTask, Renewal, StoreConnection
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys
+from holon_actors.storage.addresses import address_of
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
 __all__ = ["Leases"]
 
 _RENEWALS = 4  # in the time of a lease
-_OUTAGE = 0.6  # of a lease without a renewal, after which others may have missed theirs too
+_CHECKS_AFTER_EXPIRY = 2  # one at each renewal, as a takeover may still be in flight at the first
 _RECONNECT_S = 1.0  # in which an engine renews its lease after an outage
 _ORPHANS_PER_POLL = 256  # jobs in one poll
 _STEPS_SHOWN = 20
@@ -34,7 +40,8 @@ class Leases:
     """An engine's own lease, and its view of the others.
 
     `on_acquired` is called when the lease is held again after it was not. `running_steps` returns
-    the names of the steps in flight, for the warning about an expired lease.
+    the names of the steps in flight, for the warning about an expired lease. `on_expired` is
+    called when other engines may have taken over, as one of them has deleted the lease.
     """
 
     def __init__(
@@ -53,6 +60,7 @@ class Leases:
         self.peers = Peers()
         self.lease_s = lease_s
         self.finished_steps: set[str] = set()  # their names, since the last renewal
+        self.on_expired: Callable[[], None] = lambda: None
         self._registry = registry
         self._on_acquired = on_acquired
         self._running_steps = running_steps
@@ -61,7 +69,12 @@ class Leases:
         self._row_version = ABSENT
         self._started_at: float | None = None
         self._created_at = self._renewed_at = connection.local_time()
-        self._recovered_at: float | None = None
+        self._recovered_at = -math.inf
+        self._has_row = False  # it was written, and is not known to be deleted
+        self._checks_due = 0  # calls of `on_expired`
+        self._keeper = LeaseKeeper(keys.lease(engine_id), lease_s)
+        is_real = not is_simulated(connection.loop)
+        self._address = address_of(connection.store) if is_real else None
         self._is_missing = False  # another engine has deleted the own lease
         self.holders: list[str] = []  # the engines that have a row, expired or not
         self._lock = asyncio.Lock()
@@ -69,13 +82,16 @@ class Leases:
     @property
     def is_current(self) -> bool:
         """True unless the renewal of the own lease is long overdue."""
-        return self._connection.local_time() - self._renewed_at <= _OUTAGE * self.lease_s
+        return self._age_s() <= OUTAGE * self.lease_s
 
     @property
     def is_held(self) -> bool:
         """False while other engines would take back a job that this one claims."""
+        return not self._is_missing and self._age_s() < self.lease_s
+
+    def _age_s(self) -> float:
         age_s = self._connection.local_time() - self._renewed_at
-        return not self._is_missing and age_s < self.lease_s
+        return min(age_s, self._keeper.since_extension_s)
 
     def note_outage(self) -> None:
         """Note that an outage has just ended, so that the others get one lease to renew theirs."""
@@ -87,44 +103,77 @@ class Leases:
         """Write the lease without waiting for the next renewal."""
         self.renewal.trigger()
 
+    @property
+    def can_have_keeper(self) -> bool:
+        """True if another process can open the store."""
+        return self._address is not None
+
+    async def run_keeper(self) -> None:
+        """Have a child process extend the lease whenever `renew` is late, until cancelled."""
+        assert self._address is not None
+        await self._keeper.run(self._address)
+
     async def renew(self, *, retry_config_errors: bool = True) -> float | Idle:
         """Write the lease. Returns the seconds until the next renewal."""
         connection = self._connection
-        key = keys.lease(self.engine_id)
         async with self._lock:
-            while True:
-                if self._row_version == ABSENT:
-                    (row,) = await connection.get([key], retry_config_errors=retry_config_errors)
-                    self._row_version = ABSENT if row is None else row.stamp
-                started = connection.local_time()
-                row_version = connection.new_row_version()
-                write = Write(key, self._row_version, row_version, self._lease().packed())
-                self._row_version = ABSENT  # unknown, until the write returns
-                if await connection.write(write, retry_config_errors=retry_config_errors):
-                    break
-                self._warn_of_expiry()
+            started = await self._write(retry_config_errors)
             self.finished_steps.clear()
             if not self.is_current:
                 self.note_outage()
             if not self.is_held:
                 self._on_acquired()
-            self._row_version = write.stamp
             self._renewed_at = started
             self._is_missing = False
-        delay_s = self.lease_s / _RENEWALS - (connection.local_time() - started)
-        return Idle(delay_s, renewal=Renewal(key, self._note_renewal)) if delay_s > 0 else 0.0
+            self._has_row = True
+            self._keeper.note_renewal(connection.local_time() - started)
+        delay_s = max(self.lease_s / _RENEWALS - (connection.local_time() - started), 0.0)
+        if self._checks_due:
+            self._checks_due -= 1
+            self.on_expired()
+        if self._checks_due or not delay_s:
+            return delay_s
+        return Idle(delay_s, renewal=Renewal(keys.lease(self.engine_id), self._note_renewal))
+
+    async def _write(self, retry_config_errors: bool) -> float:
+        """Write the lease until that is applied. Returns the local time from which it counts."""
+        connection = self._connection
+        key = keys.lease(self.engine_id)
+        while True:
+            if self._row_version == ABSENT:
+                (row,) = await connection.get([key], retry_config_errors=retry_config_errors)
+                self._row_version = ABSENT if row is None else row.stamp
+                if row is None and self._has_row:
+                    self._note_expiry()
+            started = connection.local_time()
+            row_version = connection.new_row_version()
+            write = Write(key, self._row_version, row_version, self._lease().packed())
+            self._row_version = ABSENT  # unknown, until the write returns
+            is_applied = await connection.write_now(write, retry_config_errors=retry_config_errors)
+            self._keeper.note_alive()
+            if is_applied:
+                self._row_version = row_version
+                return started
+
+    def _note_expiry(self) -> None:
+        self._has_row = False
+        self._is_missing = True
+        self._checks_due = _CHECKS_AFTER_EXPIRY
+        self._warn_of_expiry()
 
     def _warn_of_expiry(self) -> None:
         advice = ""
         if names := sorted({*self.finished_steps, *self._running_steps()}):
+            how_long = "five minutes" if self.can_have_keeper else "that long"
             advice = (
-                "; if a step has held the GIL or blocked the event loop, give it"
+                f". If a step has blocked the event loop or held the GIL for {how_long}, give it"
                 ' isolation="process", or set a longer `lease`. Steps at that time: '
             ) + ", ".join(map(repr, names[:_STEPS_SHOWN]))
         _log.warning(
-            "the lease of engine %s had expired, and is renewed after %.1f s (lease: %g s)%s",
+            "the lease of engine %s had expired, and is renewed after %.1f s (lease: %g s): the"
+            " engine was suspended or blocked, or could not reach the store%s",
             self.engine_id,
-            self._connection.local_time() - self._renewed_at,
+            self._age_s(),
             self.lease_s,
             advice,
         )
@@ -150,7 +199,7 @@ class Leases:
         )
 
     async def release(self) -> None:
-        """Delete the lease."""
+        """Delete the lease. Cancel `run_keeper` first."""
         key = keys.lease(self.engine_id)
         while (row := (await self._connection.get([key]))[0]) is not None:
             deletion = Write(key, row.stamp, self._connection.new_row_version(), None)
@@ -192,5 +241,5 @@ class Leases:
             return False
         if self._connection.local_time() - self._created_at < _RECONNECT_S:
             return False  # a new engine cannot know whether an outage has just ended
-        recovered_at = self._recovered_at
-        return recovered_at is None or self._connection.local_time() - recovered_at >= lease.lease_s
+        since_outage_s = self._connection.local_time() - self._recovered_at
+        return min(since_outage_s, self._keeper.since_outage_s) >= lease.lease_s

@@ -1,7 +1,8 @@
 """Limits how long turns and replays keep the event loop without a break.
 
-Each of them may be short, but hundreds can be ready at once. Without a limit they delay the renewal
-of the lease, and the engine that takes over then does the same work with the same result.
+Each of them may be short, but hundreds can be ready at once. Without a limit they delay all else on
+the loop: commits, replies, timers, heartbeats of the actor system, and health checks. They would
+also cost the lease of an engine whose store no lease keeper can open.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from holon_actors.actors.system import is_simulated
 
 __all__ = ["TimeSlice"]
 
-SLICE_S = 0.05  # in one iteration of the event loop; a renewal takes about ten
+SLICE_S = 0.05  # in one iteration of the event loop; a commit takes several
 _WOKEN = 64  # for one iteration
 
 

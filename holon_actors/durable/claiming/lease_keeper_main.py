@@ -1,0 +1,152 @@
+"""The program of the lease keeper, a child process that extends an engine's lease when it is late.
+
+The engine renews its lease itself while it can, so this process mostly sleeps. It is run by its
+path and without `site`, and imports the store only when it needs it.
+
+It changes nothing but the expiry of a row that exists. Only the engine creates its lease, and so
+it always learns that another engine has deleted it. Each extension has a new row version, which
+rejects a renewal that the engine has prepared before it was blocked.
+"""
+
+# ruff: noqa: PLC0415  # imports are late to keep the sleeping process small
+
+from __future__ import annotations
+
+import json
+import mmap
+import os
+import select
+import signal
+import sys
+import time
+from _thread import start_new_thread
+
+TYPE_CHECKING = False  # without importing `typing`
+if TYPE_CHECKING:
+    from holon_actors.storage.store import Store
+
+SILENCE_MAX_S = 300.0  # after which an engine counts as hung
+OUTAGE = 0.6  # of a lease without a renewal, after which others may have missed theirs too
+_LATE = 0.3  # of a lease. The engine renews after 0.25. Invariant: _LATE + OUTAGE < 1
+_SHORT_LEASE_S = 8.0  # a shorter one may not leave the time to import the store when it is needed
+_RETRY_S = 0.2
+_PARENT_CHECK_S = 0.5
+
+# The places of the times in the shared memory, by `time.monotonic`. Each has one writer.
+ALIVE_AT = 0  # the engine: its event loop has got a response from the store
+RENEWED_AT = 1  # the engine: the start of its last renewal
+EXTENDED_AT = 2  # the keeper: the start of its last extension
+RECOVERED_AT = 3  # the keeper: an extension has ended an outage
+SHARED_BYTES = 4 * 8
+
+
+def seconds_until_due(now: float, alive_at: float, written_at: float, lease_s: float) -> float:
+    """Return how long the keeper sleeps before it checks again, or 0 if it extends the lease."""
+    if now - alive_at > SILENCE_MAX_S:
+        return _RETRY_S
+    return max(written_at + _LATE * lease_s - now, 0.0)
+
+
+class Keeper:
+    """Extends the lease in the row `key`, whose expiry is the value number `until_at`."""
+
+    def __init__(
+        self, *, parent: int, shared: int, address: str, key: str, until_at: int, lease_s: float
+    ) -> None:
+        self._parent = parent
+        self._times = memoryview(mmap.mmap(shared, SHARED_BYTES)).cast("d")
+        self._address = address
+        self._key = bytes.fromhex(key)
+        self._until_at = until_at
+        self._lease_s = lease_s
+        self._store: Store | None = None
+
+    def run(self) -> None:
+        """Extend the lease whenever it is due."""
+        if self._lease_s < _SHORT_LEASE_S:
+            self._opened_store()
+        while True:
+            delay_s = seconds_until_due(
+                time.monotonic(), self._times[ALIVE_AT], self._written_at(), self._lease_s
+            )
+            if delay_s > 0:
+                time.sleep(min(delay_s, SILENCE_MAX_S))
+            elif self._is_parent_stopped() or not self._try_to_extend():
+                time.sleep(min(_RETRY_S, self._lease_s / 10))
+
+    def _written_at(self) -> float:
+        return max(self._times[RENEWED_AT], self._times[EXTENDED_AT])
+
+    def _is_parent_stopped(self) -> bool:
+        import psutil
+
+        try:
+            return bool(psutil.Process(self._parent).status() == psutil.STATUS_STOPPED)
+        except psutil.Error:
+            return False
+
+    def _opened_store(self) -> Store:
+        from holon_actors.storage.addresses import reopen
+
+        if self._store is None:
+            self._store = reopen(self._address)
+        return self._store
+
+    def _try_to_extend(self) -> bool:
+        import asyncio
+
+        from holon_actors.errors import ConfigError
+        from holon_actors.storage.store import StoreFailure
+
+        try:
+            return asyncio.run(self._extend(self._opened_store()))
+        except (StoreFailure, ConfigError):  # the engine meets the same error, and logs it
+            return False
+
+    async def _extend(self, store: Store) -> bool:
+        """Extend the lease. Returns False if there is none."""
+        import msgpack
+
+        from holon_actors.storage.store import Range, Write
+
+        while True:
+            started = time.monotonic()
+            snapshot = await store.read([Range(self._key, self._key + b"\x00")])
+            if not snapshot.rows[0]:
+                return False
+            row = snapshot.rows[0][0]
+            values = msgpack.unpackb(row.value, unicode_errors="surrogatepass")
+            values[self._until_at] = snapshot.now + self._lease_s
+            value = msgpack.packb(values, unicode_errors="surrogatepass")
+            row_version = int.from_bytes(os.urandom(8)) >> 1 or 1
+            (is_applied,) = await store.commit([Write(row.key, row.stamp, row_version, value)])
+            if is_applied:
+                self._note_extension(started)
+                return True
+
+    def _note_extension(self, started: float) -> None:
+        now = time.monotonic()
+        if now - self._written_at() > OUTAGE * self._lease_s:
+            self._times[RECOVERED_AT] = now  # first, as the engine may read between the two
+        self._times[EXTENDED_AT] = started
+
+
+def _exit_with(parent: int) -> None:
+    """Exit at the end of the input. Forks of the parent may keep it open, so also check the id."""
+    while os.getppid() == parent and not select.select([0], [], [], _PARENT_CHECK_S)[0]:
+        pass
+    os._exit(0)
+
+
+def main() -> None:
+    """Read the settings from the first line of the input, and run until the parent exits."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)  # the engine needs its lease while it drains
+    settings = json.loads(sys.stdin.buffer.readline())
+    sys.path[:] = settings.pop("path")
+    start_new_thread(_exit_with, (settings["parent"],))
+    Keeper(**settings).run()
+
+
+if __name__ == "__main__":
+    main()
