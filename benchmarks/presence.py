@@ -30,6 +30,7 @@ PACKAGES = {
     "celery_tasks": "celery",
     "dramatiq_tasks": "dramatiq",
     "search_model": "onnxruntime",
+    "durable_claiming": "holon_actors",
     "durable_steps": "holon_actors",
     "entity_changes": "holon_actors",
 }

@@ -131,4 +131,5 @@ async def _page(jobs: JobStore, found: Sequence[tuple[bytes, str]], search: Sear
 async def _heads(jobs: JobStore, ids: Sequence[str], search: Search) -> list[Head]:
     """Return those of these jobs that still exist, and still match."""
     rows = await jobs.connection.get([keys.head(each) for each in ids])
-    return [head for row in rows if row is not None and search.matches(head := Head.of(row.value))]
+    heads = (Head.of(row.value) for row in rows if row is not None)
+    return [head for head in heads if search.matches(head) and not head.is_being_deleted]

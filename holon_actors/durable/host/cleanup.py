@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 
 from holon_actors.durable.client import Unreadable
 from holon_actors.durable.connection import Idle, StoreConnection
-from holon_actors.durable.rows import JobRows, keys, unpack
+from holon_actors.durable.rows import Head, JobRows, keys, unpack
 from holon_actors.storage.store import Row, Write
 
 __all__ = ["delete_expired"]
@@ -43,6 +43,7 @@ async def delete_expired(connection: StoreConnection, unreadable: Unreadable) ->
         if job and job.head.expires_at is not None and job.head.expires_at <= snapshot.now + 1e-5
     ]
     if jobs:
+        await _forget_unique(connection, [job.head for job in jobs if job.head.is_unique])
         has_deleted |= await _delete_jobs(connection, jobs)
     return 0.0 if len(rows) == _EXPIRED and has_deleted else Idle(_EVERY_S, timers=[keys.EXPIRIES])
 
@@ -51,6 +52,18 @@ async def _write_all(connection: StoreConnection, writes: Sequence[Write]) -> li
     return await asyncio.gather(
         *(connection.write(write, retry_config_errors=True) for write in writes)
     )
+
+
+async def _forget_unique(connection: StoreConnection, heads: Sequence[Head]) -> None:
+    """Delete the rows that name these jobs for `if_queued`, unless they name later ones by now."""
+    wanted = {keys.unique_job(head.flow, head.key or ""): None for head in heads}
+    expired = {head.id for head in heads}
+    writes = [
+        Write(row.key, row.stamp, connection.new_row_version(), None)
+        for row in await connection.get(list(wanted), retry_config_errors=True)
+        if row is not None and unpack(row.value)[0] in expired
+    ]
+    await _write_all(connection, writes)
 
 
 async def _delete_jobs(connection: StoreConnection, jobs: Sequence[JobRows]) -> bool:
@@ -88,7 +101,7 @@ def _groups(sizes: dict[JobRows, int]) -> Iterator[list[JobRows]]:
 async def _delete_in_pieces(connection: StoreConnection, job: JobRows) -> bool:
     """Delete a large job. Returns False if another writer has changed or deleted it."""
     head = job.head
-    if head.expires_at != 0:
+    if not head.is_being_deleted:
         mark = _mark(job, connection.new_row_version())
         if not await connection.write(mark, retry_config_errors=True):
             return False

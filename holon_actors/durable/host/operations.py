@@ -157,7 +157,7 @@ class Operations:
             detail = (
                 f"step {call.name!r} was in flight during {record.crashes} crashes: check"
                 " whether it runs out of memory or exits its process. If it holds the GIL or"
-                ' blocks the event loop for longer than `lease`, give it isolation="process"'
+                ' blocks the event loop for five minutes, give it isolation="process"'
             )
             self._run.pause(Pause("poison", call.name, detail, record))
         elif not self._run.is_closing:

@@ -133,6 +133,11 @@ class Head(Layout):
         return Layout.packed(self, format_number if self.key is None else _KEYED_FORMAT)
 
     @property
+    def is_being_deleted(self) -> bool:
+        """True once some rows of the expired job may be gone."""
+        return self.expires_at == 0
+
+    @property
     def needs_place(self) -> bool:
         """True if it may start only when the queue of its key admits it."""
         if self.key is None or self.has_place:

@@ -178,7 +178,7 @@ async def _check_retention(cluster, nodes):
     cluster.start(nodes[0])
     await asyncio.sleep(3)
     await cluster.stop(nodes[0])
-    left = [key for key in cluster.referee.table.rows if not key.startswith((b"g", b"d"))]
+    left = [key for key in cluster.referee.table.rows if not key.startswith(keys.slots("")[:1])]
     assert not left, f"rows are left after the retention: {left}"
 
 
