@@ -58,6 +58,8 @@ nav:
       - Raft: raft.md
       - Retries: retries.md
       - Undoing an order: compensation.md
+      - Limiting each tenant: tenants.md
+      - Running jobs in order: ordering.md
       - Debugging: debugging.md
       - Simulation: simulation.md
   - Operate:

@@ -1,11 +1,12 @@
 """The part of the table that is about durable jobs and entities."""
 
-from benchmarks.units import THOUSANDS_PER_S
-from benchmarks.work import OURS, Entrant, Relative, Work
+from benchmarks.units import PERCENT, SECONDS, THOUSANDS_PER_S
+from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 DBOS = "DBOS, async"
 DBOS_SYNC = "DBOS, threads"
 BARE = "bare commits"
+FEW_KEYS = "ten keys"
 WORKER = "durable_steps"
 
 
@@ -41,11 +42,46 @@ def _changes(name: str, title: str, factor: float) -> Work:
     )
 
 
+def _claiming(store: str, title: str) -> tuple[Work, ...]:
+    needs = ("postgres",) if store == "postgres" else ()
+
+    def entrant(size: int, system: str = OURS, *options: str) -> Entrant:
+        return Entrant(
+            system=system, worker="durable_claiming", size=size, options=(*options, *needs)
+        )
+
+    return (
+        Work(
+            name=f"other-key-{store}",
+            title=f"A job behind 100,000 of another key: {title}",
+            unit=SECONDS,
+            entrants=(entrant(100_000),),
+            targets=(Absolute(bound=1.0),),
+        ),
+        Work(
+            name=f"keys-{store}",
+            title=f"Jobs with 100,000 keys: {title}",
+            unit=THOUSANDS_PER_S,
+            entrants=(entrant(100_000), entrant(100_000, FEW_KEYS, "few")),
+            targets=(Relative(factor=0.8, peers=(FEW_KEYS,)),),
+        ),
+        Work(
+            name=f"shares-{store}",
+            title=f"Uneven shares of three engines: {title}",
+            unit=PERCENT,
+            entrants=(entrant(600),),
+            targets=(Absolute(bound=0.2),),
+        ),
+    )
+
+
 DURABLE_WORKS = (
     _steps("sqlite", "SQLite, one job", 1, 2.0),
     _steps("sqlite", "SQLite, 64 jobs", 64, 10.0),
     _steps("postgres", "PostgreSQL, one job", 1, 1.0),
     _steps("postgres", "PostgreSQL, 64 jobs", 64, 10.0),
+    *_claiming("sqlite", "SQLite"),
+    *_claiming("postgres", "PostgreSQL"),
     _changes("sqlite-1-1", "SQLite, one caller", 0.4),
     _changes("sqlite-64-64", "SQLite, 64 keys", 4.0),
     _changes("sqlite-1-64", "SQLite, one hot key", 2.0),

@@ -4,7 +4,7 @@ other-key-STORE: seconds from the submit of a job until it starts, while the siz
     queued jobs of another key. Their steps take 10 ms, so a slot is free all the time.
 keys-STORE: jobs per second, while the size is the number of queued jobs. Each has a key of its own,
     or with the option `few`, they have ten keys.
-shares-STORE: by how many percent the share of one of three engines differs from a third, at most.
+shares-STORE: by how much the share of one of three engines differs from a third, at most.
     The size is the number of jobs. A step takes 100 ms, and each engine runs ten at once.
 """
 
@@ -73,7 +73,7 @@ async def with_keys(kind: str, jobs: int) -> float:
 
 
 async def shares(kind: str, jobs: int) -> float:
-    """The largest difference from an even share, in percent."""
+    """The largest difference from an even share, as a part of that."""
     runs: Counter[int] = Counter()
     has_finished = asyncio.Event()
 
@@ -92,7 +92,7 @@ async def shares(kind: str, jobs: int) -> float:
                 await stack.enter_async_context(DurableEngine(url, [work_of(engine)]))
             await _fill(url, jobs, lambda _: None)
             await has_finished.wait()
-    return max(abs(runs[engine] * 3 / jobs - 1) for engine in range(3)) * 100
+    return max(abs(runs[engine] * 3 / jobs - 1) for engine in range(3))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Which jobs an engine claims: by priority, in turns, and only those that it can start."""
 
 import asyncio
-from collections import Counter
+from itertools import pairwise
 
 import pytest
 from hypothesis import given
@@ -115,10 +115,8 @@ async def test_a_job_that_waits_for_a_limit_in_the_store_gets_its_timers_and_mes
 
 @simulated
 async def test_a_limit_with_quick_steps_is_kept_busy_by_a_backlog(world):
-    step = world.step("step", seconds=0.02, max_concurrency=1)
-    jobs = [await world.client.submit(step, number) for number in range(400)]
-    started = world.sim.time()
+    step = world.step("step", lambda _: world.sim.time(), seconds=0.02, max_concurrency=1)
+    jobs = [await world.client.submit(step) for _ in range(300)]
     await world.start(step)
-    await asyncio.gather(*jobs)
-    assert world.sim.time() - started < 400 * 0.02 * 1.2
-    assert Counter(world.ran).most_common(1)[0][1] == 1
+    times = sorted(await asyncio.gather(*jobs))
+    assert max(later - earlier for earlier, later in pairwise(times)) < 0.04

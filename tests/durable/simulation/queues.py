@@ -11,6 +11,7 @@ from functools import partial
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, StoreUnavailable
+from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head
 from holon_actors.errors import ConfigError
 from holon_actors.flows.rates import parse_rate
