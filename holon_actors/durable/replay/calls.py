@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.durable.rows import Kind, Record
 from holon_actors.flows import Flow
+from holon_actors.flows.rates import Rate
 
 if TYPE_CHECKING:
     from holon_actors.durable.replay.program import Program
@@ -36,6 +37,7 @@ class Limit(NamedTuple):
     size: int
     name: str  # the same on all engines; jobs wait under it in the store
     is_global: bool = False
+    rate: Rate | None = None  # of a `global_rate`, whose `size` is its burst
 
 
 @dataclass(slots=True, eq=False)
@@ -64,6 +66,7 @@ class Step(NamedTuple):
     limits: tuple[Limit, ...]
     at_most_once: bool
     is_message: bool  # to an entity, which may apply it whatever becomes of the step
+    pacing_limit: Limit | None = None  # on the steps that wait within `pacing`
 
 
 @dataclass(slots=True)
