@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from holon_actors.durable.claiming.global_slots import GlobalSlots, Spawn
+from holon_actors.durable.claiming.crashed_steps import CrashedSlots, CrashedSteps
+from holon_actors.durable.claiming.global_rate import GlobalRate
+from holon_actors.durable.claiming.global_slots import GlobalSlots, HeldSlots
+from holon_actors.durable.claiming.shared_limit import Grant, SharedLimit, Spawn
 from holon_actors.durable.claiming.slots import Release, Slots
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Limit, Permit
@@ -22,7 +25,7 @@ _RECENT_MAX = 256
 
 @dataclass(slots=True)
 class _Usage:
-    slots: Slots | GlobalSlots
+    slots: Slots | SharedLimit | CrashedSlots
     waiting: int = 0
     waiting_since: float = 0.0  # without a break
     grants: deque[float] = field(default_factory=partial(deque, maxlen=_RECENT_MAX))  # their times
@@ -38,12 +41,15 @@ class Limits:
         self, connection: StoreConnection, engine: str, spawn: Spawn, max_concurrency: int
     ) -> None:
         self.of_engine = Limit("engine", max_concurrency, "")
+        self.crashed = CrashedSteps(max_concurrency)
         self.by_name: dict[str, Limit] = {}  # those that a step has used
         self._connection = connection
         self._engine = engine
         self._spawn = spawn
         self._own_slots = Slots(max_concurrency)
         self._usage = {self.of_engine: _Usage(self._own_slots)}
+        self._usage |= {limit: _Usage(each) for limit, each in self.crashed.slots().items()}
+        self._held_slots = HeldSlots(connection, engine, spawn)
         self._reserved: dict[str, tuple[Limit, Release]] = {}  # by job
 
     # --- for steps ---
@@ -69,6 +75,15 @@ class Limits:
                 if permit.is_finished:
                     permit.free_slot()
 
+    async def confirm(self, permits: Sequence[Permit]) -> bool:
+        """Return whether a step may start now. It may not if another engine has taken one of its
+        slots, while this one had no lease.
+        """
+        for permit in reversed(permits):  # a rate is last, and may have to wait again
+            if isinstance(permit.release, Grant) and not await permit.release.confirm():
+                return False
+        return True
+
     async def acquire(self, limit: Limit, priority: int, queue: Hashable) -> Release:
         """Wait for a slot of any limit."""
         usage = self._usage_of(limit)
@@ -84,12 +99,15 @@ class Limits:
 
     def _usage_of(self, limit: Limit) -> _Usage:
         if limit not in self._usage:
-            self._usage[limit] = _Usage(
-                GlobalSlots(self._connection, self._engine, limit, self._spawn)
-                if limit.is_global
-                else Slots(limit.size)
-            )
+            self._usage[limit] = _Usage(self._new_slots(limit))
         return self._usage[limit]
+
+    def _new_slots(self, limit: Limit) -> Slots | SharedLimit:
+        if limit.rate is not None:
+            return GlobalRate(self._connection, self._engine, limit, self._spawn)
+        if limit.is_global:
+            return GlobalSlots(self._connection, self._engine, limit, self._spawn, self._held_slots)
+        return Slots(limit.size)
 
     # --- for claiming ---
 

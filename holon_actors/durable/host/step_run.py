@@ -17,6 +17,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.host.interruptions import is_interruption
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
 from holon_actors.durable.rows import Head, Record
 from holon_actors.flows import active_probe
@@ -36,11 +37,7 @@ __all__ = ["RunningJob", "StepRun"]
 
 T = TypeVar("T")
 
-_CRASHES_TO_ISOLATE = 2
-# Steps that were in flight during several crashes run one at a time, so that the next crash is
-# blamed on one of them only.
-_CRASHED_STEPS = Limit("crashed steps", 1, "steps that were in flight during crashes")
-# By the number of crashes: how long such a step lets those with fewer go first. Its last attempt
+# By the number of crashes: how long a step lets those with fewer go first. Its last attempt
 # also waits until the engine has lasted for a while, as the crashes may have another cause.
 _DELAYS_AFTER_CRASHES_S = {3: 0.25, 4: 1.5}
 # For steps in worker processes that have no limit of their own: a process for each slot of the
@@ -50,6 +47,10 @@ _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
 
 class _Interrupted(BaseException):
     """The step has not started, or was stopped. It has no outcome."""
+
+
+async def _unchanged(value: Any) -> Any:
+    return value
 
 
 class RunningJob(Protocol):
@@ -91,12 +92,15 @@ class StepRun:
     function waits.
     """
 
-    def __init__(self, run: RunningJob, services: JobServices, call: Call) -> None:
+    def __init__(
+        self, run: RunningJob, services: JobServices, call: Call, timeouts: Timeouts | None = None
+    ) -> None:
         self.call = call
         self.has_started = False  # its start is recorded
         self.awaited_limit: Limit | None = None  # apart from the slots of the engine
         self._run = run
         self._services = services
+        self._timeouts = timeouts
         self._step: Step = call.subject
         self._needs_slot = False  # it has passed its own limits
         self._release: Release | None = None  # of its slot
@@ -213,31 +217,48 @@ class StepRun:
             raise _Interrupted
         if delay_s := _DELAYS_AFTER_CRASHES_S.get(self._crashes):
             await asyncio.sleep(delay_s)
-        call: AsyncCall = self._within_limits
+        for passed, permit in enumerate(self.call.place.permits):
+            self._run.permits[permit] = None
+            self._start_timeouts(passed)
+            await self._hold(permit)
+        if self._step.pacing or self._step.limits:
+            self._start_timeouts()
+        if self._step.pacing_limit is not None:
+            await self._pass_pacers(Permit(self._step.pacing_limit))
+        return await self._within_limits()
+
+    async def _hold(self, permit: Permit) -> None:
+        run = self._run
+        self.awaited_limit = permit.limit
+        run.wake()
+        await self._services.steps.limits.hold(permit, run.head, run.head.priority)
+        self.awaited_limit = None
+
+    async def _pass_pacers(self, permit: Permit) -> None:
+        call: AsyncCall = _unchanged
         for flow in reversed(self._step.pacing):
             call = flow.body.asynchronous(Wiring(flow.label, [call]))
-        return await call(self.call.value)
+        try:
+            await self._hold(permit)
+            await call(self.call.value)
+        finally:
+            permit.free_slot()
 
-    async def _within_limits(self, _value: Any) -> Any:
+    async def _within_limits(self) -> Any:
         run = self._run
+        limits = self._services.steps.limits
         shared = self.call.place.permits
-        priority = run.head.priority
         held = {permit.limit.key for permit in shared}
         own = [Permit(limit) for limit in self._limits() if limit.key not in held]
         try:
-            for permit in (*shared, *own):
-                if permit in shared:
-                    run.permits[permit] = None
-                has_crashed = permit.limit is _CRASHED_STEPS
-                self.awaited_limit = permit.limit
-                run.wake()
-                await self._services.steps.limits.hold(
-                    permit, run.head, -self._crashes if has_crashed else priority
-                )
-            self.awaited_limit = None
+            for permit in own:
+                await self._hold(permit)
             self._note_needs_slot()
             run.wake()
-            self._release = await self._services.steps.limits.take_slot(run.head)
+            self._release = await limits.take_slot(run.head)
+            if not await limits.confirm([*shared, *own]):
+                run.release()  # so it takes all its slots again, in their order
+                raise _Interrupted
             is_durable = self._record_start()
             run.wake()
             with suppress(asyncio.CancelledError):
@@ -266,12 +287,19 @@ class StepRun:
 
     def _limits(self) -> list[Limit]:
         step = self._step
-        limits = list(step.limits)
+        if not step.limits and not self._crashes:
+            return [_PROCESSES] if self._services.steps.is_in_process(step) else []
+        limits = [limit for limit in step.limits if limit.rate is None]
         if not limits and self._services.steps.is_in_process(step):
             limits.append(_PROCESSES)
-        if self._crashes >= _CRASHES_TO_ISOLATE:
-            limits.append(_CRASHED_STEPS)
-        return limits
+        if (crashed := self._services.steps.limits.crashed.limit_after(self._crashes)) is not None:
+            limits.append(crashed)
+        # Rates come last, as the step has to start soon after it has passed them.
+        return limits + [limit for limit in step.limits if limit.rate is not None]
+
+    def _start_timeouts(self, passed: int | None = None) -> None:
+        if self._timeouts is not None:
+            self._timeouts.start_around(self.call, passed)
 
     def _note_needs_slot(self) -> None:
         self._needs_slot = True
@@ -288,6 +316,7 @@ class StepRun:
         """Record the start. The future is True if it is durable."""
         journal = self._run.journal
         call = self.call
+        self._start_timeouts()
         self._before = None if call.record is None else replace(call.record)
         record = journal.start_attempt(call, "running", at_most_once=self._step.at_most_once)
         record.may_have_run = self.has_started = True

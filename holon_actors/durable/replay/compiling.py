@@ -6,7 +6,8 @@ or repeat a part have their own code in `combinators.py`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
@@ -18,6 +19,7 @@ from holon_actors.flows._body import AsyncCall, Wiring, lift
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.waiting import ChildBody, EventBody, SleepBody
 from holon_actors.flows.flow import goes_by_kind
+from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.wiring import located
 
@@ -26,6 +28,9 @@ __all__ = ["compiled", "mark_as_message", "reject_key_limits", "step_name"]
 _MESSAGE = "_is_message"
 _PACING = ("rate_limit", "throttle")
 _SINGLE_STEPS = (*_PACING, "memoize", "batch", "debounce")
+# Only the steps that start within this time wait inside a pacer, which knows no priorities.
+_PACED_AHEAD_S = 0.25
+_PACED_MAX = 256
 
 
 class _Inherited(NamedTuple):
@@ -81,6 +86,11 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
         return lift(flow.compiled)
     if body.kind in _SINGLE_STEPS or (isinstance(body, FunctionBody) and not flow.meta.durable):
         return _as_step(flow, inherited)
+    if flow.meta.global_rate is not None:
+        raise ConfigError(
+            f"flow {step_name(flow)!r} has global_rate, which limits the attempts of a step, but is"
+            " a composition or a durable function: give the option to one of its steps"
+        )
     if isinstance(body, ChildBody):
         call = _as_child(body.flow)
     elif isinstance(body, FunctionBody):
@@ -110,10 +120,33 @@ def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherit
 
 
 def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
-    if (limit := flow.settings.limit) is not None:
+    size = flow.meta.global_concurrency
+    limit = flow.settings.limit
+    # A limit that only repeats the global one would hide the waiting steps from other engines.
+    if limit is not None and (size is None or limit.most < size):
         yield Limit(limit.token, limit.most, f"max_concurrency of {step_name(flow)}")
-    if (size := flow.meta.global_concurrency) is not None:
+    if size is not None:
         yield Limit(step_name(flow), size, f"global_concurrency of {step_name(flow)}", True)
+
+
+def _rates_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
+    for stage in stages_of(flow):
+        if stage.meta.global_rate is not None:
+            name = step_name(stage)
+            rate = parse_rate(stage.meta.global_rate)
+            yield Limit(("rate", name), rate.starts, f"global_rate of {name}", True, rate)
+
+
+def _pacing_limit(name: str, pacing: Sequence[Flow[Any, Any]]) -> Limit | None:
+    """Return the limit in front of the pacers of a step."""
+    if not pacing:
+        return None
+    bodies: list[Any] = [each.body for each in pacing]
+    slowest = max(bodies, key=lambda body: body.distance_s)
+    size = math.ceil(_PACED_AHEAD_S / max(slowest.distance_s, _PACED_AHEAD_S / _PACED_MAX))
+    # A pacer with a store may be built anew for each call.
+    key = tuple(getattr(body, "name", "") or body for body in bodies)
+    return Limit(key, size, f"{slowest.kind} of {name}")
 
 
 def _limited(call: AsyncCall, limits: tuple[Limit, ...]) -> AsyncCall:
@@ -163,13 +196,23 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         )
     limits = [limit for each in (*pacing, inner) for limit in _limits_of(each)]
     limits += [limit for each in stages_of(inner) for limit in _limits_of(each) if limit.is_global]
+    limits += _rates_of(flow)
     isolation = inherited.isolation if inner.settings.isolation == "auto" else None
     if isolation == "inline" and inner.is_async:
         isolation = "loop"
     at_most_once = inherited.at_most_once or any(s.meta.at_most_once for s in stages_of(flow))
     unique = tuple({limit.key: limit for limit in limits}.values())
     at_most_once = at_most_once and not flow.meta.pure
-    return Step(name, inner, tuple(pacing), isolation, unique, at_most_once, _MESSAGE in vars(flow))
+    return Step(
+        name=name,
+        flow=inner,
+        pacing=tuple(pacing),
+        isolation=isolation,
+        limits=unique,
+        at_most_once=at_most_once,
+        is_message=_MESSAGE in vars(flow),
+        pacing_limit=_pacing_limit(name, pacing),
+    )
 
 
 def mark_as_message(flow: Flow[Any, Any]) -> None:

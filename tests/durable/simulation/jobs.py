@@ -23,7 +23,7 @@ _ENDS_WITHIN_S = 900.0  # after the last fault
 async def random_jobs(sim, leaf=None):
     """Run some jobs of a random flow to their end, and check all guarantees."""
     referee = Referee(sim)
-    has_faults = sim.draw("has faults", 5) > 0
+    has_faults = referee.has_faults = sim.draw("has faults", 5) > 0
     programs = Programs(sim, referee, has_faults=has_faults, leaf=leaf)
     part = programs.job()
     registered = [part.flow, *programs.children]
@@ -95,8 +95,9 @@ class _Run:
         self.cluster.start(node)
         await asyncio.sleep(1.5)
         await self.cluster.stop(node)
-        # The slots of `global_concurrency` stay, and their number does not grow.
-        left = [key for key in self.referee.table.rows if not key.startswith(keys.slots("")[:1])]
+        # The rows of global limits stay, and their number does not grow.
+        kept = keys.slots("")[:1], b"vd", b"vr"
+        left = [key for key in self.referee.table.rows if not key.startswith(kept)]
         assert not left, f"rows are left after the retention: {left}"
 
     # --- callers ---

@@ -91,6 +91,7 @@ class Programs:
 
     def part(self, around):
         leaves = (self.plain, self.plain, self.sync, self.once, self.flaky, self.failing)
+        leaves += (self.rated,)
         leaves += (self.limited, self.wrapped, self.sleep, self.event, self.broken, self.shared)
         nested = (self.pipe, self.pipe, self.parallel, self.split, self.map, self.items, self.when)
         nested += (self.race, self.timeout, self.retry, self.fallback, self.repeat, self.loop)
@@ -121,6 +122,7 @@ class Programs:
             at_most_once=not options.get("idempotent", True),
             most=options.get("global_concurrency"),
             most_per_engine=options.get("max_concurrency"),
+            rate=options.get("global_rate"),
         )
         cleanup_s = self.pick(0, 0, 0.3)
 
@@ -165,6 +167,10 @@ class Programs:
     def limited(self, around):
         limit = self.pick("global_concurrency", "max_concurrency")
         return self._mixing(around, **{limit: self.pick(1, 2)})
+
+    def rated(self, around):
+        rate = self.pick("2/s", "1/2s", "2/5s")
+        return self._mixing(around, global_rate=rate, global_concurrency=self.pick(None, None, 1))
 
     def wrapped(self, around):
         made, outcomes = self._mixing(around)

@@ -13,10 +13,12 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Lease, Record
+from holon_actors.flows.rates import parse_rate
 from holon_actors.jobs import FINISHED
 
 # The handlers of the random entities reject some stored messages.
 _EXPECTED_ERROR = re.compile(r"is now a dead letter: 'Rejected: rejected #")
+_LATE_S = 0.7  # by which a step may start after its rate has allowed it, without faults
 
 
 @dataclass(frozen=True)
@@ -27,6 +29,7 @@ class Rules:
     at_most_once: bool = False
     most: int | None = None
     most_per_engine: int | None = None
+    rate: str | None = None
     undoes: frozenset[str] = frozenset()
 
 
@@ -59,6 +62,7 @@ class Referee:
         self.stored = set()  # the inputs of jobs, and all results that are durable
         self.forced = set()  # jobs whose steps with idempotent=False may start again
         self.has_takeover = False
+        self.has_faults = True
         self._writers = {}  # by stamp
         self._last_writers = {}  # by job
         self._starts = defaultdict(list)  # those recorded and not used yet, by engine and key
@@ -67,6 +71,7 @@ class Referee:
         self._finished_keys = {}
         self._running = []  # engine, job and name
         self._last_event = {}
+        self._start_times = defaultdict(list)  # by name
         self._commit, self.table.commit = self.table.commit, self._observe
 
     def require(self, condition, text):
@@ -184,6 +189,7 @@ class Referee:
         self._check_start(*step, value)
         self._running.append(step)
         self._check_others(*step)
+        self._check_rate(name)
         try:
             yield
         finally:
@@ -204,6 +210,17 @@ class Referee:
             self._runs_of_record[starts[-1]] += 1
             runs = self._runs_of_record[starts[-1]] if rules.is_retried else self.runs[key]
             self.require(runs == 1, f"{name} has idempotent=False, and starts twice")
+
+    def _check_rate(self, name):
+        """A fault can delay a start for any time, so then only the total since time 0 is known."""
+        if self.rules[name].rate is None:
+            return
+        rate, now = parse_rate(self.rules[name].rate), self.sim.time()
+        times = self._start_times[name]
+        times.append(now)
+        for at, since in enumerate([0.0] if self.has_faults else times):
+            allowed = rate.starts + (now - since + _LATE_S) / rate.distance_s
+            self.require(len(times) - at <= allowed, f"{name} exceeds its global_rate")
 
     def _check_others(self, engine, job_id, name):
         rules = self.rules[name]
