@@ -269,3 +269,25 @@ async def test_a_pacer_reaches_its_rate_beside_a_slower_one_of_the_same_step(wor
     await world.client.submit("slow", [0] * 5)
     await world.client.execute("fast", [0] * 1_000)
     assert times[-1] - times[1] < 1.1
+
+
+# --- several limits ---
+
+
+@pytest.mark.parametrize("seconds", [0.1, 3])
+@pytest.mark.parametrize(
+    ("limits", "pace"),
+    [
+        ({"max_concurrency": 1, "global_rate": "1/2s"}, None),
+        ({"global_concurrency": 1, "global_rate": "1/2s"}, None),
+        ({"max_concurrency": 1}, "1/2s"),
+        ({"global_concurrency": 1}, "1/2s"),
+    ],
+)
+@simulated
+async def test_jobs_pass_two_limits_as_fast_as_the_slower_one_allows(world, limits, pace, seconds):
+    step = world.step("query", seconds=seconds, **limits)
+    job = flow(step if pace is None else flows.rate_limit(step, pace), name="job")
+    await world.start(job)
+    async with asyncio.timeout(12 * max(seconds, 2) * 1.25):
+        await asyncio.gather(*(world.client.execute(job, number) for number in range(12)))

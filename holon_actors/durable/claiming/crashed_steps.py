@@ -17,6 +17,9 @@ from holon_actors.durable.replay import Limit
 __all__ = ["CrashedSteps"]
 
 _CRASHES = (2, 3, 4)  # the last one is one less than `POISON_CRASHES`
+# By the number of crashes: how long steps let those with fewer go first. The last attempt also
+# waits until the engine has lasted for a while, as the crashes may have another cause.
+_DELAYS_S = {3: 0.25, 4: 1.5}
 
 
 class CrashedSteps:
@@ -39,10 +42,20 @@ class CrashedSteps:
         self._sizes = dict.fromkeys(self._waiters, 1)
         self._current = self._limits[_CRASHES[0]]  # of those that run
         self._running = 0
+        self._first_seen_at: dict[int, float] = {}  # by the number of crashes
 
     def limit_after(self, crashes: int) -> Limit | None:
         """Return the limit of a step, if it has one."""
         return self._limits.get(min(crashes, _CRASHES[-1]))
+
+    def delay_s(self, crashes: int, now: float) -> float:
+        """Return how long a step waits before it asks for a slot. That is counted from the first
+        such step, or a job that comes back for a reserved slot would never be in time.
+        """
+        if (delay_s := _DELAYS_S.get(crashes)) is None:
+            return 0.0
+        waited_s = now - self._first_seen_at.setdefault(crashes, now)
+        return min(max(delay_s - waited_s, 0.0), delay_s)
 
     def slots(self) -> dict[Limit, CrashedSlots]:
         """Return the slots of each limit."""

@@ -37,9 +37,6 @@ __all__ = ["RunningJob", "StepRun"]
 
 T = TypeVar("T")
 
-# By the number of crashes: how long a step lets those with fewer go first. Its last attempt
-# also waits until the engine has lasted for a while, as the crashes may have another cause.
-_DELAYS_AFTER_CRASHES_S = {3: 0.25, 4: 1.5}
 # For steps in worker processes that have no limit of their own: a process for each slot of the
 # engine would be too many.
 _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
@@ -215,7 +212,8 @@ class StepRun:
         self._run.note_first_turn()
         if self._is_interrupted:
             raise _Interrupted
-        if delay_s := _DELAYS_AFTER_CRASHES_S.get(self._crashes):
+        now = self._services.connection.local_time()
+        if delay_s := self._services.steps.limits.crashed.delay_s(self._crashes, now):
             await asyncio.sleep(delay_s)
         for passed, permit in enumerate(self.call.place.permits):
             self._run.permits[permit] = None
