@@ -66,7 +66,7 @@ class Step(NamedTuple):
     limits: tuple[Limit, ...]
     at_most_once: bool
     is_message: bool  # to an entity, which may apply it whatever becomes of the step
-    pacing_limit: Limit | None = None  # on the steps that wait within `pacing`
+    pacing_limit: Limit | None = None  # on the steps that wait in `pacing`, or for `limits`
 
 
 @dataclass(slots=True)
