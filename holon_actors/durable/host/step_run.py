@@ -221,8 +221,6 @@ class StepRun:
             await self._hold(permit)
         if self._step.pacing or self._step.limits:
             self._start_timeouts()
-        if self._step.pacing_limit is not None:
-            await self._pass_pacers(Permit(self._step.pacing_limit))
         return await self._within_limits()
 
     async def _hold(self, permit: Permit) -> None:
@@ -232,15 +230,21 @@ class StepRun:
         await self._services.steps.limits.hold(permit, run.head, run.head.priority)
         self.awaited_limit = None
 
-    async def _pass_pacers(self, permit: Permit) -> None:
+    async def _hold_after_pacers(self, pacing: Permit, permits: list[Permit]) -> None:
+        """Pass the pacers, and then the limits. Only the wait for `pacing` lets the job go back to
+        the store, as it would lose its turn in the pacers afterwards.
+        """
+        head = self._run.head
         call: AsyncCall = _unchanged
         for flow in reversed(self._step.pacing):
             call = flow.body.asynchronous(Wiring(flow.label, [call]))
         try:
-            await self._hold(permit)
+            await self._hold(pacing)
             await call(self.call.value)
+            for permit in permits:
+                await self._services.steps.limits.hold(permit, head, head.priority)
         finally:
-            permit.free_slot()
+            pacing.free_slot()
 
     async def _within_limits(self) -> Any:
         run = self._run
@@ -249,8 +253,11 @@ class StepRun:
         held = {permit.limit.key for permit in shared}
         own = [Permit(limit) for limit in self._limits() if limit.key not in held]
         try:
-            for permit in own:
-                await self._hold(permit)
+            if self._step.pacing_limit is None:
+                for permit in own:
+                    await self._hold(permit)
+            else:
+                await self._hold_after_pacers(Permit(self._step.pacing_limit), own)
             self._note_needs_slot()
             run.wake()
             self._release = await limits.take_slot(run.head)
