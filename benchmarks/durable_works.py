@@ -53,7 +53,7 @@ def _claiming(store: str, title: str) -> tuple[Work, ...]:
     return (
         Work(
             name=f"other-key-{store}",
-            title=f"A job behind 100,000 of another key: {title}",
+            title=f"Wait behind another key: {title}",
             unit=SECONDS,
             entrants=(entrant(100_000),),
             targets=(Absolute(bound=1.0),),
@@ -67,7 +67,7 @@ def _claiming(store: str, title: str) -> tuple[Work, ...]:
         ),
         Work(
             name=f"shares-{store}",
-            title=f"Uneven shares of three engines: {title}",
+            title=f"Uneven shares of engines: {title}",
             unit=PERCENT,
             entrants=(entrant(600),),
             targets=(Absolute(bound=0.2),),

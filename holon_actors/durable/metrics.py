@@ -208,7 +208,8 @@ class EngineMetrics:
             {flow for flow, status in self._counts if status in ("queued", "waiting")}
         ):
             lengths[flow], held_s = await measure_queue(self._connection, flow)
-            ages[flow] = max(ages.get(flow, 0.0), held_s)
+            if lengths[flow]:
+                ages[flow] = max(ages.get(flow, 0.0), held_s)
         self._lengths = lengths
         self._ages = ages
         if self._entities.host is not None:

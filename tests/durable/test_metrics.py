@@ -123,3 +123,19 @@ async def test_a_host_reports_its_entities_their_turns_and_dead_letters(world):
     assert dict(readings)[metrics.TURNS] == {("Account", "ok"): 1, ("Account", "failed"): 1}
     assert readings.value(metrics.NEW_DEAD_LETTERS, "Account") == 1
     assert readings.value(metrics.DEAD_LETTERS) == 1
+
+
+@simulated
+async def test_the_queue_of_a_flow_includes_the_jobs_that_keys_and_limits_hold_back(world):
+    keyed = world.step("keyed", seconds=500, key_concurrency=1)
+    limited = world.step("limited", seconds=500, max_concurrency=1)
+    node = await world.start(keyed, limited)
+    for _ in range(4):
+        await world.client.submit(keyed, key="a")
+        await world.client.submit(limited)
+    await world.client.submit(limited, delay="1h")
+    await asyncio.sleep(20)
+    readings = await scraped(world, node)
+    for name in ("keyed", "limited"):
+        assert readings.value(metrics.QUEUE_LENGTH, name) == 3
+        assert 18 < readings.value(metrics.OLDEST_DUE, name) < 30

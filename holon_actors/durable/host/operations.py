@@ -14,6 +14,7 @@ from holon_actors.durable.host.children import Children
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StepRun
+from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import Call, Pause, pause_for
 from holon_actors.durable.rows import Event, Outcome, Record, keys
@@ -40,6 +41,7 @@ class Operations:
         self._run = run
         self._journal = run.journal
         self._services = services
+        self._timeouts = Timeouts(services.connection, run.journal, self.waits)
 
     @property
     def is_busy(self) -> bool:
@@ -61,6 +63,7 @@ class Operations:
     def accept(self, call: Call) -> None:
         """Take a call that the replay allows to start."""
         record = call.record
+        self._timeouts.note_accepted(call)
         is_new = record is None or record.status in ("cancelled", "interrupted")
         if record is None and len(self._journal.replay.records) + len(self.pending) >= RECORDS_MAX:
             advice = "use flows.loop, whose finished iterations are discarded, or child jobs"
@@ -77,6 +80,8 @@ class Operations:
         elif call.kind in ("step", "child"):
             if call.kind == "step" or not self.children.attach(call):
                 self.pending[call] = None
+        elif call.kind == "timeout" and is_new:
+            self._timeouts.add(call)
         else:
             if is_new:
                 record = self._journal.start_attempt(call, "waiting")
@@ -94,9 +99,6 @@ class Operations:
                 until = subject.until
             case "backoff":
                 seconds = subject(connection.local_time())
-                until = None
-            case "timeout":
-                seconds = subject[0]
                 until = None
             case _:
                 seconds = subject.timeout_s
@@ -145,6 +147,8 @@ class Operations:
                     self.results.append(call)
             else:
                 self.accept(call)
+        if not (self.steps or self.pending or self.results):
+            self._timeouts.start_all()
         return bool(calls)
 
     def _launch_step(self, call: Call) -> None:
@@ -161,7 +165,7 @@ class Operations:
             )
             self._run.pause(Pause("poison", call.name, detail, record))
         elif not self._run.is_closing:
-            self.steps[call] = StepRun(self._run, self._services, call)
+            self.steps[call] = StepRun(self._run, self._services, call, self._timeouts)
 
     # --- finishing ---
 
@@ -190,6 +194,7 @@ class Operations:
         """Stop what a call has started, as the code no longer waits for it."""
         self.pending.pop(call, None)
         self.waits.remove(call)
+        self._timeouts.remove(call)
         if call.kind == "step":
             self._withdraw_step(call)
         elif call.kind == "child":
@@ -221,6 +226,7 @@ class Operations:
 
     def cancel_records(self) -> None:
         """Cancel what is left when the code has finished, such as calls of an earlier version."""
+        self._timeouts.clear()
         withdrawn = {call.record for call in (*self.steps, *self.pending) if call.is_withdrawn}
         for call in [call for call in self.pending if not call.is_withdrawn]:
             del self.pending[call]

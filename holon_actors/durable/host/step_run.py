@@ -90,7 +90,7 @@ class StepRun:
     """
 
     def __init__(
-        self, run: RunningJob, services: JobServices, call: Call, timeouts: Timeouts | None = None
+        self, run: RunningJob, services: JobServices, call: Call, timeouts: Timeouts
     ) -> None:
         self.call = call
         self.has_started = False  # its start is recorded
@@ -217,10 +217,10 @@ class StepRun:
             await asyncio.sleep(delay_s)
         for passed, permit in enumerate(self.call.place.permits):
             self._run.permits[permit] = None
-            self._start_timeouts(passed)
+            self._timeouts.start_around(self.call, passed)
             await self._hold(permit)
         if self._step.pacing or self._step.limits:
-            self._start_timeouts()
+            self._timeouts.start_around(self.call)
         return await self._within_limits()
 
     async def _hold(self, permit: Permit) -> None:
@@ -302,10 +302,6 @@ class StepRun:
         # Rates come last, as the step has to start soon after it has passed them.
         return limits + [limit for limit in step.limits if limit.rate is not None]
 
-    def _start_timeouts(self, passed: int | None = None) -> None:
-        if self._timeouts is not None:
-            self._timeouts.start_around(self.call, passed)
-
     def _note_needs_slot(self) -> None:
         self._needs_slot = True
         self._run.needing_slots += 1
@@ -321,7 +317,7 @@ class StepRun:
         """Record the start. The future is True if it is durable."""
         journal = self._run.journal
         call = self.call
-        self._start_timeouts()
+        self._timeouts.start_around(self.call)
         self._before = None if call.record is None else replace(call.record)
         record = journal.start_attempt(call, "running", at_most_once=self._step.at_most_once)
         record.may_have_run = self.has_started = True

@@ -11,7 +11,6 @@ from functools import partial
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, StoreUnavailable
-from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head
 from holon_actors.errors import ConfigError
 from holon_actors.flows.rates import parse_rate
@@ -179,7 +178,8 @@ async def _check_retention(cluster, nodes):
     cluster.start(nodes[0])
     await asyncio.sleep(3)
     await cluster.stop(nodes[0])
-    left = [key for key in cluster.referee.table.rows if not key.startswith(keys.slots("")[:1])]
+    # The rows of global limits stay, and their number does not grow.
+    left = [key for key in cluster.referee.table.rows if not key.startswith((b"g", b"v"))]
     assert not left, f"rows are left after the retention: {left}"
 
 
