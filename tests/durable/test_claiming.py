@@ -120,3 +120,14 @@ async def test_a_limit_with_quick_steps_is_kept_busy_by_a_backlog(world):
     await world.start(step)
     times = sorted(await asyncio.gather(*jobs))
     assert max(later - earlier for earlier, later in pairwise(times)) < 0.04
+
+
+@pytest.mark.parametrize("second", [{"global_concurrency": 1}, {"global_rate": "1/2s"}])
+@simulated
+async def test_jobs_that_wait_for_two_limits_in_a_row_keep_them_busy(world, second):
+    step = world.step("step", seconds=2, max_concurrency=1, **second)
+    job = flow(flow(step | flows.identity, name="outer", max_concurrency=2), name="job")
+    for _ in range(3):
+        await world.start(step, job)
+    await asyncio.gather(*(world.client.execute(each) for each in (step, job) * 10))
+    assert world.sim.time() < 20 * 2 * 1.5

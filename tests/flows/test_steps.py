@@ -232,7 +232,7 @@ async def test_the_step_is_known_in_every_isolation(isolation: Any) -> None:
     placed = flow(identify, isolation=isolation)
     async with Engine() as engine:
         for whole in (placed, flow(add_async) | placed):
-            assert await in_step(A, engine.execute, whole, 1) == A
+            assert await in_step(A, engine.execute, whole, 1) == A[:2]
             assert (await engine.execute(whole, 1))[0] is None
 
 
@@ -262,7 +262,7 @@ def test_a_run_for_several_steps_has_a_key_of_its_own(share: Any) -> None:
         return seen
 
     async def main(sim: Simulation) -> None:
-        assert await seen_by(A) == A
+        assert await seen_by(A) == A[:2]
         assert await seen_by(A, B) == await seen_by(A, B)
         seen = [await seen_by(*steps) for steps in ((A, B), (A, A2), (A, None), (A, None))]
         assert [job_id for job_id, _ in seen] == [None, "a", None, None]
@@ -275,7 +275,7 @@ def test_a_run_for_several_steps_has_a_key_of_its_own(share: Any) -> None:
 async def test_a_memoized_run_belongs_to_no_job_but_keeps_its_key_when_repeated(inner: Any) -> None:
     async def run() -> Any:
         seen = await flows.step(flows.memoize(inner), 1)
-        assert identify() == A
+        assert identify() == A[:2]
         return seen
 
     job_id, key = await in_step(A, run)

@@ -450,15 +450,13 @@ class JobRun:
                 self._limit_wait.close()
             self._limit_wait = None
             return
-        self._limit_wait = self._limit_wait or LimitWait(self._services, self.wake)
-        has_permit = any(permit.release for permit in self.permits)
-        if not has_permit and len(self.journal.replay.records) <= RECORDS_TO_REPLAY:
-            self._held_by = self._limit_wait.check(self.operations.steps.values())
-        if self._held_by is not None:
-            self._services.held_jobs.rank(self.head, self._held_by)
+        self._limit_wait = self._limit_wait or LimitWait(self._services, self.head, self.wake)
+        limit = self._limit_wait.check(self.operations.steps.values())
+        is_small = len(self.journal.replay.records) <= RECORDS_TO_REPLAY
+        if limit is not None and is_small and not any(permit.release for permit in self.permits):
+            self._held_by = limit
+            self._services.held_jobs.rank(self.head, limit)
             self.release()
-        elif self._limit_wait.is_over:  # it has reserved a slot of a limit that comes later
-            self._services.steps.limits.free_reserved(self.head.id)
 
     def _has_waited_enough(self, due: float | None, now: float) -> bool:
         assert self._waiting_since is not None

@@ -5,11 +5,14 @@ There it costs nothing, blocks no other job, and any engine with a free slot can
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable
 
 from holon_actors.durable.claiming import PATIENCE_S
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
+from holon_actors.durable.replay import Limit
+from holon_actors.durable.rows import Head
 
 __all__ = ["RECORDS_TO_REPLAY", "LimitWait"]
 
@@ -17,27 +20,47 @@ RECORDS_TO_REPLAY = 200  # a job with more stays in memory, as it would replay t
 
 
 class LimitWait:
-    """The wait of one job. `wake` has the job call `check` again."""
+    """The wait of a job whose steps have not started. `wake` has the job call `check` again."""
 
-    def __init__(self, services: JobServices, wake: Callable[[], None]) -> None:
+    def __init__(self, services: JobServices, head: Head, wake: Callable[[], None]) -> None:
         self._services = services
-        self.is_over = False
+        self._head = head
         self._wake = wake
-        self._timer = services.connection.loop.call_later(
-            PATIENCE_S, self._on_timer, context=services.context
-        )
+        self._limit: Limit | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_over = False
 
     def check(self, steps: Iterable[StepRun]) -> str | None:
         """Return the name of the limit that all these steps wait for, if that takes too long."""
-        limit, *others = {step.awaited_limit for step in steps}
-        if limit is None or others:
+        limits = self._services.steps.limits
+        awaited = {step.awaited_limit for step in steps}
+        if awaited != {None}:
+            # Its slot is of a limit that comes later, for which the holders of this one may wait.
+            limits.free_reserved(self._head.id)
+        limit = awaited.pop() if len(awaited) == 1 else None
+        if limit != self._limit:
+            self._start(limit)
+        if limit is None:
             return None
-        return limit.name if self.is_over or self._services.steps.limits.is_slow(limit) else None
+        # A job that was taken back waits the full time, or it might never pass two limits in a row.
+        is_hopeless = self._head.held_at is None and limits.is_slow(limit)
+        return limit.name if self._is_over or is_hopeless else None
 
     def close(self) -> None:
         """Stop the timer."""
-        self._timer.cancel()
+        self._start(None)
+
+    def _start(self, limit: Limit | None) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._limit = limit
+        self._is_over = False
+        self._timer = None
+        if limit is not None:
+            self._timer = self._services.connection.loop.call_later(
+                PATIENCE_S, self._on_timer, context=self._services.context
+            )
 
     def _on_timer(self) -> None:
-        self.is_over = True
+        self._is_over = True
         self._wake()
