@@ -21,10 +21,9 @@ from holon_actors.durable.rows.job_rows import (
     child_nonce,
     expiry_of,
     marker_for,
-    notice_for,
     request_to,
 )
-from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue, QueueState, Turn
+from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue, QueueState, Turn, notice_for
 from holon_actors.durable.rows.layouts import (
     HOLON_VERSION,
     Event,

@@ -13,7 +13,7 @@ from hashlib import blake2b
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
-from holon_actors.durable.rows.key_queues import DueJob
+from holon_actors.durable.rows.key_queues import DueJob, notice_for
 from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
@@ -25,7 +25,6 @@ __all__ = [
     "child_nonce",
     "expiry_of",
     "marker_for",
-    "notice_for",
     "request_to",
 ]
 
@@ -356,8 +355,3 @@ def marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:
 def request_to(head: Head, key: bytes, row_version: int) -> Write:
     """Return the write of a request to the owner of a job. A second one is not applied."""
     return Write(key, ABSENT, row_version, _REQUEST, [marker_for(head, row_version)])
-
-
-def notice_for(flow: str, key: str, row_version: int) -> tuple[bytes, bytes]:
-    """Return the row which announces that a queue may have a turn. Writers share no such row."""
-    return keys.notices(flow, key) + keys.number(row_version), pack(flow, key)

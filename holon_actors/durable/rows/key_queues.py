@@ -18,7 +18,7 @@ from holon_actors.durable.rows.layouts import Layout, pack, unpack
 from holon_actors.flows.rates import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn"]
+__all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn", "notice_for"]
 
 
 class KeyLimits(NamedTuple):
@@ -145,6 +145,8 @@ class KeyQueue:
         if state.next_row is not None:
             value = pack(self.flow, self.key) if self.turn is None else pack(*self.turn)
             puts.append((state.next_row, value))
+        elif self._row_version == ABSENT:  # a late copy of this write would leave the row for ever
+            puts.append(notice_for(self.flow, self.key, row_version))
         outdated = {self._before.next_row, *(row.key for row in seen)} - {state.next_row}
         deletes = sorted(key for key in outdated if key is not None)
         for job in self.admitted:
@@ -163,3 +165,8 @@ class KeyQueue:
     def place_of(self, job: DueJob) -> bytes:
         """Return the key of a job's place."""
         return keys.places(self.flow, self.key) + job.nonce
+
+
+def notice_for(flow: str, key: str, row_version: int) -> tuple[bytes, bytes]:
+    """Return the row which announces that a queue may have a turn. Writers share no such row."""
+    return keys.notices(flow, key) + keys.number(row_version), pack(flow, key)
