@@ -196,3 +196,13 @@ async def test_a_flow_with_a_limit_of_keys_cannot_be_a_step():
     async with DurableEngine(":memory:", [job]) as engine:
         with pytest.raises(ConfigError, match="'limited' has key_rate"):
             await engine.execute(job)
+
+
+@simulated
+async def test_the_limits_of_a_flow_with_a_handler_for_its_errors_apply(world):
+    options = {"failures": 9, "on_error": lambda error: round(world.sim.time() / 10)}
+    keyed = world.step("keyed", key_rate="1/10s", **options)
+    paced = world.step("paced", global_rate="1/10s", **options)
+    await world.start(keyed, paced)
+    jobs = [await world.client.submit(each, key="a") for each in (keyed, paced) * 2]
+    assert await asyncio.gather(*jobs) == [0, 0, 1, 1]

@@ -229,3 +229,21 @@ async def test_jobs_behind_a_limit_neither_fill_an_engine_nor_delay_other_flows(
         assert await world.client.execute("add", 1) == 2
     assert len(world.engines[node]._runner.runs) <= 10
     await world.until_ran("slow", 3)
+
+
+async def test_the_rows_that_a_claim_reads_do_not_depend_on_the_number_of_keys():
+    async def rows_per_job(keys):
+        store, runs = Counted(store_at(":memory:")), asyncio.Queue()
+        client = DurableEngine(store)
+        await asyncio.gather(*(client.submit("job", at, key=str(at % keys)) for at in range(1_000)))
+        job = flow(runs.put, name="job")
+
+        async def run(number):
+            for _ in range(number):
+                await runs.get()
+
+        async with DurableEngine(store, [job], max_concurrency=20):
+            await run(300)
+            return (await store.during(run(300 + runs.qsize())))["rows"] / 300
+
+    assert await rows_per_job(1_000) < 2 * await rows_per_job(10)

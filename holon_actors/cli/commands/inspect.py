@@ -105,6 +105,12 @@ def _runs(found: Inspection) -> str:
     limit = [f"at most {found.max_concurrency} at once"] if found.max_concurrency else []
     if found.global_concurrency:
         limit.append(f"at most {found.global_concurrency} at once on all engines")
+    if found.global_rate:
+        limit.append(f"at most {found.global_rate} on all engines")
+    if found.key_concurrency:
+        limit.append(f"at most {found.key_concurrency} at once for each key")
+    if found.key_rate:
+        limit.append(f"at most {found.key_rate} for each key")
     return ", ".join([f"isolation {found.isolation}", *limit, *named])
 
 

@@ -40,6 +40,9 @@ class Inspection:
     isolation: str
     max_concurrency: int | None
     global_concurrency: int | None
+    global_rate: str | None
+    key_concurrency: int | None
+    key_rate: str | None
     durable: bool  # it, or one of its stages, is durable or waits for an event
     resources: tuple[str, ...]  # that its functions need
     requires: tuple[str, ...]  # the labels of all its stages
@@ -65,6 +68,9 @@ def inspect_flow(name: str, flow: Flow[Any, Any]) -> Inspection:
         isolation=meta.isolation,
         max_concurrency=meta.max_concurrency,
         global_concurrency=meta.global_concurrency,
+        global_rate=meta.global_rate,
+        key_concurrency=meta.key_concurrency,
+        key_rate=meta.key_rate,
         durable=is_durable(flow),
         resources=tuple(each.name for each in summary_of(flow).resources),
         requires=tuple(sorted(labels_of(flow))),

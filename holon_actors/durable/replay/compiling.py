@@ -62,9 +62,14 @@ def reject_key_limits(flow: Flow[Any, Any]) -> None:
 
 def _check_parts(flow: Flow[Any, Any]) -> None:
     for part in flow.body.parts:
-        if not isinstance(flow.body, ChildBody):
+        if not isinstance(flow.body, ChildBody) and part.flow is not _with_handler(flow):
             reject_key_limits(part.flow)
         _check_parts(part.flow)
+
+
+def _with_handler(flow: Flow[Any, Any]) -> Flow[Any, Any] | None:
+    """Return the function of a flow with `on_error`, which has the same options as the whole."""
+    return flow.body.parts[0].flow if flow.body.kind == "on_error" else None
 
 
 def step_name(flow: Flow[Any, Any]) -> str:
@@ -86,7 +91,8 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
         return lift(flow.compiled)
     if body.kind in _SINGLE_STEPS or (isinstance(body, FunctionBody) and not flow.meta.durable):
         return _as_step(flow, inherited)
-    if flow.meta.global_rate is not None:
+    inner = _with_handler(flow)
+    if flow.meta.global_rate not in (None, inner and inner.meta.global_rate):
         raise ConfigError(
             f"flow {step_name(flow)!r} has global_rate, which limits the attempts of a step, but is"
             " a composition or a durable function: give the option to one of its steps"

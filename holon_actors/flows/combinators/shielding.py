@@ -9,32 +9,19 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, ClassVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.combinators._types import A, B
 from holon_actors.flows.combinators.group import HoldingExits, original_of
-from holon_actors.flows.combinators.waiting import called_as_its_part
+from holon_actors.flows.combinators.waiting import AroundBody, called_as_its_part
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, P, SyncFunction
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class ShieldBody(Body):
+class ShieldBody(AroundBody):
     """Runs a flow to its end, and passes a cancellation on only then."""
 
     kind: ClassVar[str] = "shield"
-    entry: ClassVar[int | None] = 0
-    outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that is protected."""
-        return (Part("", self.flow),)
-
-    @property
-    def is_async(self) -> bool:
-        """Always True, as only an async call can be cancelled."""
-        return True
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         import asyncio  # noqa: PLC0415

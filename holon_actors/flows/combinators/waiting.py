@@ -240,23 +240,29 @@ def wait_for_event(name: str, type: Any = Any, timeout: Duration | None = None) 
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class ChildBody(Body):
-    """Runs a flow, with a store as a separate job."""
+class AroundBody(Body):
+    """Passes its input to one flow, and returns the result of that."""
 
-    kind: ClassVar[str] = "child"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
     flow: Flow[Any, Any]
 
     @property
     def parts(self) -> tuple[Part, ...]:
-        """The flow of the child job."""
+        """The one flow."""
         return (Part("", self.flow),)
 
     @property
     def is_async(self) -> bool:
-        """Always True, as a job has to be awaited."""
+        """Always True, as it runs as a job or a task of its own."""
         return True
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class ChildBody(AroundBody):
+    """Runs a flow, with a store as a separate job."""
+
+    kind: ClassVar[str] = "child"
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         return wiring.calls[0]
@@ -269,11 +275,9 @@ class _AroundFunction(AsyncFlow[Any, Any]):
         return self.apply(CallArguments(args, kwargs))
 
 
-def called_as_its_part(body: Body) -> Any:
-    """Return the async flow of a body that has one part, and passes its input to that."""
-    return (
-        _AroundFunction(body) if isinstance(body.parts[0].flow.body, FunctionBody) else build(body)
-    )
+def called_as_its_part(body: AroundBody) -> Any:
+    """Return the flow of such a body, with the parameters of its function if it has one."""
+    return _AroundFunction(body) if isinstance(body.flow.body, FunctionBody) else build(body)
 
 
 @overload
