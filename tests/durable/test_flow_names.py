@@ -179,6 +179,17 @@ async def test_an_engine_rejects_a_flow_with_the_name_of_one_that_it_has(world):
     assert await engine.execute(scaling(2), 1) == 2
 
 
+@simulated
+async def test_a_registered_flow_stands_in_for_one_that_is_defined_elsewhere(world):
+    real, stand_in = scaling(2), world.step("scale", lambda x: -x)
+    job = flow(flows.child(real) | flows.identity, name="job")
+    both = flow(flows.child(real) | flows.child(stand_in), name="both")
+    engine = world.engines[await world.start(job, both, stand_in)]
+    assert [await engine.execute(each, 1) for each in (real, job)] == [-1, -1]
+    with pytest.raises(ConfigError, match=CONFLICT):
+        await engine.execute(both, 1)
+
+
 def test_schedules_cannot_have_different_flows_of_one_name():
     first, second = (Schedule(scaling(n), every="1d", name=str(n), input=1) for n in (2, 3))
     with pytest.raises(ConfigError, match="'scale'"):

@@ -88,7 +88,7 @@ class Children:
         """
         run = self._run
         try:
-            self._services.registry.check_name(call.subject)
+            self._services.registry.check_child(call.subject)
         except ConfigError as error:
             self._waits.remove(call)
             self._journal.fail(self._journal.start_attempt(call, "running"), error)

@@ -7,7 +7,7 @@ from typing import Any
 
 from holon_actors.durable.codec import names_in, values
 from holon_actors.durable.replay.compiling import compiled
-from holon_actors.durable.replay.same_flows import is_same_flow
+from holon_actors.durable.replay.same_flows import have_one_source, is_same_flow
 from holon_actors.durable.rows import Head, Peers, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -39,6 +39,7 @@ class Registry:
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
         self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}
         self._known: dict[tuple[str, str | None], AnyFlow] = {}  # also those that lack labels
+        self._children: dict[tuple[str, str | None], AnyFlow] = {}  # the first that a job started
         self._aliases: dict[str, AnyFlow | None] = {}  # None if several flows have the name
         self._names: dict[AnyFlow, str] = {}
         for served in self.catalog:
@@ -119,14 +120,20 @@ class Registry:
         if _own_labels(known) <= self.labels:
             self._fallbacks.setdefault(name, {}).setdefault(version, known)
 
-    def check_name(self, flow: AnyFlow) -> None:
-        """Raise `ConfigError` if a job with the flow's name and version would run another flow."""
-        name = flow.meta.name
-        if not is_same_flow(self._known.get((name, flow.meta.version), flow), flow):
-            raise ConfigError(
-                f"two different flows have the name {name!r}, so a job of one would run the other:"
-                " give each its own with flow(..., name=...), or pass what differs as input"
-            )
+    def check_child(self, flow: AnyFlow) -> None:
+        """Raise `ConfigError` if a child job would run another flow than the one that it is of."""
+        self._check_name(flow)
+        if not is_same_flow(
+            self._children.setdefault((flow.meta.name, flow.meta.version), flow), flow
+        ):
+            raise _name_conflict(flow)
+
+    def _check_name(self, flow: AnyFlow) -> None:
+        """A registered flow may stand in for one that is defined elsewhere, as in a test."""
+        known = self._known.get((flow.meta.name, flow.meta.version), flow)
+        is_stand_in = known in self._names and not have_one_source(known, flow)
+        if not is_stand_in and not is_same_flow(known, flow):
+            raise _name_conflict(flow)
 
     @property
     def flow_versions(self) -> list[list[Any]]:
@@ -155,7 +162,7 @@ class Registry:
         made = to_flow(flow)
         name = self.registered_name(made)
         if name is None:
-            self.check_name(made)
+            self._check_name(made)
         return name
 
     def flow_of(self, head: Head, peers: Peers) -> AnyFlow | None:
@@ -176,6 +183,13 @@ class Registry:
             if keys.version(each, is_any=False) == version:
                 return flow
         return next(iter(versions.values()), None)
+
+
+def _name_conflict(flow: AnyFlow) -> ConfigError:
+    return ConfigError(
+        f"two different flows have the name {flow.meta.name!r}, so a job of one would run the"
+        " other: give each its own with flow(..., name=...), or pass what differs as input"
+    )
 
 
 def _own_labels(flow: AnyFlow) -> frozenset[str]:

@@ -8,14 +8,16 @@ the same composition. Their options do not count.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.resources import Resource
 
-__all__ = ["is_same_flow"]
+__all__ = ["have_one_source", "is_same_flow"]
 
 _PLAIN = (str, bytes, int, bool, type(None))
 
@@ -42,6 +44,21 @@ def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
         except Exception:  # noqa: BLE001  # their sizes differ, or an object hides its state
             return False
     return True
+
+
+def have_one_source(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
+    """Return whether the functions of two flows have the same definitions, as from a factory."""
+    return _sources_of(first) == _sources_of(second)
+
+
+def _sources_of(flow: Flow[Any, Any]) -> set[object]:
+    sources: set[object] = set()
+    for body in (stage.body for stage in stages_of(flow)):
+        function: Any = body.function if isinstance(body, FunctionBody) else None
+        function = function.func if isinstance(function, partial) else function
+        function = getattr(function, "__func__", function)
+        sources.add(_place_of(function) if isinstance(function, FunctionType) else type(function))
+    return sources
 
 
 def _is_redefined(one: object, other: object) -> bool:
