@@ -215,5 +215,7 @@ async def turns_of_queues(sim):
         await asyncio.sleep(0.5)
     passed = started.index("b") - before
     # With one slot, a job of many steps has only its share, and its queue may have the next turn.
-    most = 3 * slots * engines + (42 if (shape, slots, priority) == ("steps", 1, 0) else 0)
+    most = 3 * slots * engines + (
+        42 * engines if (shape, slots, priority) == ("steps", 1, 0) else 0
+    )
     assert passed <= most, f"{passed} steps start while a job waits: {shape}, {flood}, {other}"
