@@ -187,9 +187,11 @@ class JobLoop(asyncio.AbstractEventLoop):
     ) -> JobTask:
         self._task_count += 1
         task = JobTask.__new__(JobTask)
-        task.number = self._task_count  # asyncio hashes the task while it is initialized
+        # asyncio puts it into a weak set of all tasks, where those of all jobs would collide.
+        task.number = id(task) >> 4
         context = copy_context() if context is None else context
         task.__init__(_Watched(coro, self), loop=self, name=name, context=context)  # type: ignore[misc]
+        task.number = self._task_count
         task.children = {}
         task.observer = self._observer
         if task.observer is not None:
