@@ -150,6 +150,8 @@ def _why_not(source: str, file: str | None, error: BaseException) -> FlowLoadErr
     The traceback of `error` then has only the frames of the modules that were loaded.
     """
     error.__traceback__ = _without_importers(error.__traceback__)
+    if type(error) is ValueError and error.__traceback__ is None:  # null bytes, before 3.11.4
+        error = SyntaxError(str(error))
     if isinstance(error, SyntaxError | NameError) and file is not None:
         kind = other_kind(Path(file))
         if kind is not None:

@@ -66,12 +66,17 @@ class TimeoutBody(Body):
             around = time_limits.get()
             if around is not None:
                 time_limits.set((*around, limit))
+            is_cancelled = False
             try:
                 async with limit:
-                    return await call(value)
+                    try:
+                        return await call(value)
+                    except asyncio.CancelledError:
+                        is_cancelled = True  # before Python 3.11.3, the TimeoutError has no cause
+                        raise
             except TimeoutError as error:
                 # A TimeoutError that the flow itself raised is passed on unchanged.
-                if limit.expired() and isinstance(error.__cause__, asyncio.CancelledError):
+                if is_cancelled:
                     raise FlowTimeout(name, limit_s) from error
                 raise
             finally:
