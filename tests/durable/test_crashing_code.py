@@ -33,7 +33,9 @@ class Engines:
             if self._node is None or self._crashed.is_set():
                 self._crashed.clear()
                 self._node = f"node-{len(self.world.engines)}"
-                await self.world.start(*registered, lease=1)
+                starting = asyncio.ensure_future(self.world.start(*registered, lease=1))
+                await asyncio.wait([starting], timeout=2)
+                starting.cancel()  # it may crash before its start has returned
             await asyncio.wait([waiting], timeout=2)
             assert self.crashes < 30
         return waiting.result()

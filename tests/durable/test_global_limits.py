@@ -138,7 +138,7 @@ async def test_keys_take_turns_for_the_slots_of_an_engine(world):
         release()
 
     await asyncio.gather(*map(use, "aaabb"))
-    assert "".join(order) == "ababa"
+    assert "".join(order) in ("ababa", "babaa")
 
 
 @simulated

@@ -133,7 +133,7 @@ async def test_skip_returns_the_job_that_has_not_started_also_for_clients_at_onc
     await world.start(step)
     await world.until_ran("step", 2)
     assert await world.client.execute(step, "second", key="a", if_queued="skip") == "second"
-    assert inputs(world) == ["plain", "first", "second"]
+    assert sorted(inputs(world)) == ["first", "plain", "second"]
 
 
 @simulated

@@ -49,7 +49,7 @@ async def task_group(work):
 @pytest.mark.parametrize("run_all", [raise_all, raise_the_last, raise_a_count, gather, task_group])
 @simulated
 async def test_one_resume_repeats_all_concurrent_failures(world, run_all, as_children):
-    steps = [world.step(name, failures=1) for name in "abc"]
+    steps = [world.step(name, seconds=1, failures=1) for name in "abc"]
 
     @durable
     async def job():

@@ -259,3 +259,12 @@ async def test_the_tasks_of_many_jobs_do_not_collide_in_the_set_of_all_tasks(wor
     tasks = [run._program.code.main for run in engine._runner.runs.values()]
     assert {hash(task) for task in tasks} == {1}
     assert len({hash(weakref.getweakrefs(task)[-1]) for task in tasks}) == 20
+
+
+@simulated
+async def test_jobs_that_are_claimed_together_share_their_reads(world):
+    store = Counted(world.sim.store())
+    await fill(store, 200)
+    async with DurableEngine(store, [world.step("job")], lease="1h"):
+        await world.until_ran("job", 200)
+    assert store.counts["reads"] < 100

@@ -15,7 +15,7 @@ from holon_actors.durable.client.new_jobs import (
 )
 from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.client.queue_sizes import measure_queue
-from holon_actors.durable.client.records import read_records, records_to_stop
+from holon_actors.durable.client.records import read_job, read_records, records_to_stop
 from holon_actors.durable.client.reports import (
     DurableJobDetails,
     InvalidEvent,
@@ -49,6 +49,7 @@ __all__ = [
     "measure_queue",
     "needs_force",
     "new_job",
+    "read_job",
     "read_records",
     "read_schedules",
     "records_to_stop",

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, Peers, Record, keys
+from holon_actors.durable.connection import SharedReads, StoreConnection
+from holon_actors.durable.rows import Head, JobInput, Peers, Record, keys
 
-__all__ = ["read_records", "records_to_stop"]
+__all__ = ["read_job", "read_records", "records_to_stop"]
 
 
 async def read_records(
@@ -23,6 +23,18 @@ async def read_records(
             record.data = record.inline
             found.append(record)
     return found
+
+
+async def read_job(
+    connection: StoreConnection, reads: SharedReads, job_id: str
+) -> tuple[JobInput | None, list[Record]]:
+    """Return the input and the records of a job. One that has not started needs no read of its
+    own, as those of many claimed jobs would delay the next poll.
+    """
+    wanted = keys.only(keys.job_input(job_id)), keys.under(keys.records(job_id), 1)
+    inputs, first = (await reads.read(*wanted)).rows
+    records = await read_records(connection, job_id, retry_config_errors=True) if first else []
+    return JobInput.of(inputs[0].value) if inputs else None, records
 
 
 async def records_to_stop(

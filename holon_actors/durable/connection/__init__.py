@@ -11,6 +11,7 @@ from holon_actors.durable.connection.idling import (
     wake_times,
 )
 from holon_actors.durable.connection.periodic_tasks import DurableSupervisor, PeriodicTask
+from holon_actors.durable.connection.shared_reads import SharedReads
 from holon_actors.durable.connection.store_connection import POLL_S, UNAVAILABLE_S, StoreConnection
 
 __all__ = [
@@ -21,6 +22,7 @@ __all__ = [
     "Idle",
     "PeriodicTask",
     "Renewal",
+    "SharedReads",
     "StoreConnection",
     "current_engine",
     "idling",

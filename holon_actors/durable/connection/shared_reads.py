@@ -1,4 +1,4 @@
-"""Lets the small reads of many entities share one request to the store."""
+"""Lets the small reads of many jobs or entities share one request to the store."""
 
 from __future__ import annotations
 
@@ -6,20 +6,24 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
-from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.storage.store import Range, Snapshot
 
 __all__ = ["SharedReads"]
 
-_READS_MAX = 200  # in one request
-
 
 class SharedReads:
-    """Each read starts after its call, and is retried until it succeeds."""
+    """Each read starts after its call, and is retried until it succeeds. A request has up to
+    `reads_max` of them.
+    """
 
     def __init__(
-        self, connection: StoreConnection, spawn: Callable[[Coroutine[Any, Any, None]], Any]
+        self,
+        connection: StoreConnection,
+        spawn: Callable[[Coroutine[Any, Any, None]], Any],
+        reads_max: int = 200,
     ) -> None:
+        self._reads_max = reads_max
         self._connection = connection
         self._spawn = spawn
         self._queue: list[tuple[Sequence[Range], asyncio.Future[Snapshot]]] = []
@@ -36,7 +40,7 @@ class SharedReads:
 
     async def _serve(self) -> None:
         try:
-            while batch := self._queue[:_READS_MAX]:
+            while batch := self._queue[: self._reads_max]:
                 wanted = [each for ranges, _ in batch for each in ranges]
                 snapshot = await self._connection.read(wanted, retry_config_errors=True)
                 del self._queue[: len(batch)]

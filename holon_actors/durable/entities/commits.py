@@ -12,8 +12,7 @@ from collections.abc import Callable, Sequence
 from contextvars import Context
 from typing import Any, Protocol
 
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.entities.reads import SharedReads
+from holon_actors.durable.connection import SharedReads, StoreConnection
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row

@@ -19,6 +19,7 @@ from holon_actors.durable.connection import (
     BackgroundTasks,
     Idle,
     PeriodicTask,
+    SharedReads,
     StoreConnection,
 )
 from holon_actors.durable.entities import placement
@@ -34,7 +35,6 @@ from holon_actors.durable.entities.messages import (
 )
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.entities.polling import EntityPoller
-from holon_actors.durable.entities.reads import SharedReads
 from holon_actors.durable.entities.refs import EntityEngine
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.write_buffer import WriteBuffer

@@ -124,7 +124,8 @@ class WriteBuffer:
         for key, value in rows:
             self.put(key, value)
 
-    def _put_inbox_marker(self) -> None:
+    def put_inbox_marker(self) -> None:
+        """Have the owner check the inbox, or a host activate the entity."""
         key = entity_layouts.inbox_markers(self.name.type) + self._unique()
         self.put(key, pack(self.name.key))
 
@@ -171,7 +172,7 @@ class WriteBuffer:
         if self.head.failure is not None and self.head.failure[0] == key:
             self.head.failure = None
             # The messages that have waited behind it need an inbox marker again.
-            self._put_inbox_marker()
+            self.put_inbox_marker()
 
     def consume(self, key: bytes, reminder: Reminder | None, now: float) -> None:
         """Remove a stored message or a reminder, or set a periodic one to its next time."""
@@ -188,7 +189,7 @@ class WriteBuffer:
                 reminder.name, Reminder(reminder.name, reminder.data, due, reminder.every_s)
             )
         if had_failed:  # its inbox markers are gone, and later messages may not all be handled now
-            self._put_inbox_marker()
+            self.put_inbox_marker()
         if had_failed or reminder is not None:
             self._plan_wake()
 

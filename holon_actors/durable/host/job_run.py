@@ -13,7 +13,7 @@ from typing import Any, Literal, Protocol
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client import NewJob, read_records
+from holon_actors.durable.client import NewJob, read_job
 from holon_actors.durable.host.crash_guard import CrashGuard
 from holon_actors.durable.host.final_states import finish_job, pause_job, report_unread_events
 from holon_actors.durable.host.journal import Journal
@@ -24,7 +24,7 @@ from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.waits import WaitResult
 from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, ReadResult, Start
-from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Record, keys
+from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Record
 from holon_actors.flows import Flow
 
 __all__ = ["JobRun"]
@@ -110,8 +110,7 @@ class JobRun:
         if not await is_claimed:
             return
         try:
-            (given,) = await connection.get([keys.job_input(job_id)], retry_config_errors=True)
-            records = await read_records(connection, job_id, retry_config_errors=True)
+            given, records = await read_job(connection, self._services.reads, job_id)
             self._large_results = LargeResults(
                 connection, job_id, records, retry_config_errors=True
             )
@@ -119,7 +118,7 @@ class JobRun:
             assert given is not None or self._is_gone
             if given is not None:
                 self._is_unread = True
-                self.start(JobInput.of(given.value), records)
+                self.start(given, records)
         except Exception as error:  # noqa: BLE001  # a damaged row must not stop other jobs
             self.pause(Pause("codec", None, f"its rows cannot be read: {error}"))
 
@@ -501,9 +500,7 @@ class JobRun:
         self._must_read = False
         markers = list(self._markers)
         names, ranges = waits.plan_read()
-        waits.take_read(
-            names, await self._services.connection.read(ranges, retry_config_errors=True)
-        )
+        waits.take_read(names, await self._services.reads.read(*ranges))
         self._reading = None
         self._is_unread = False
         if self.is_closing:

@@ -22,7 +22,13 @@ from holon_actors.durable.claiming import (
     UnknownChildren,
 )
 from holon_actors.durable.client import NewJob, Unreadable
-from holon_actors.durable.connection import POLL_S, BackgroundTasks, PeriodicTask, StoreConnection
+from holon_actors.durable.connection import (
+    POLL_S,
+    BackgroundTasks,
+    PeriodicTask,
+    SharedReads,
+    StoreConnection,
+)
 from holon_actors.durable.host.changed_jobs import ChangedJobs
 from holon_actors.durable.host.cleanup import delete_expired
 from holon_actors.durable.host.job_run import JobRun
@@ -40,6 +46,7 @@ __all__ = ["JobRunner"]
 T = TypeVar("T")
 
 _WAITING_MAX = 2_000  # jobs in memory; those that have waited longest are released first
+_SHARED_READS = 32  # few, as the input of a job may be large
 _LAST_WRITES_S = 5.0  # for which a shutdown waits for the store
 
 _log = logging.getLogger("holon_actors.durable")
@@ -84,6 +91,7 @@ class JobRunner:
         )
         self._services = JobServices(
             connection=connection,
+            reads=SharedReads(connection, self.tasks.spawn, _SHARED_READS),
             context=context,
             tasks=self.tasks,
             time_slice=self.time_slice,

@@ -6,7 +6,7 @@ from contextvars import Context
 from dataclasses import dataclass
 
 from holon_actors.durable.claiming import Capacity, HeldJobs, Leases
-from holon_actors.durable.connection import BackgroundTasks, StoreConnection
+from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
@@ -20,6 +20,7 @@ class JobServices:
     """The parts of an engine that a running job uses. None of them knows the other jobs."""
 
     connection: StoreConnection
+    reads: SharedReads
     context: Context  # of the job's code and of callbacks
     tasks: BackgroundTasks
     time_slice: TimeSlice
