@@ -11,8 +11,9 @@ import pytest
 from pydantic import BaseModel, Field
 
 from holon_actors import ConfigError, Request, flow, message
-from holon_actors.durable import DurableEngine, Entity, StateUnreadable
+from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
+from holon_actors.durable.entities.states import STATE_BYTES_MAX
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
 
@@ -194,3 +195,25 @@ async def test_a_handler_may_send_what_the_hints_of_an_entity_on_another_host_na
     await world.start(entities=[Account])
     send = action(lambda self: self.send(Stock.ref("tea"), Reserve(1)) or "sent")
     assert await world.client.ref(Account, "ada").ask(send) == "sent"
+
+
+@simulated
+async def test_a_state_that_new_code_makes_too_large_can_do_all_but_grow(world):
+    old = entity(state(text=(str, "")))
+    await ask(world, old, {"text": "x" * (STATE_BYTES_MAX - 100)})
+
+    class Cart(entity(state(text=(str, ""), note=(str, "n" * 1_000)))):
+        def started(self):
+            pass
+
+        def receive(self, message, sender):
+            return self.delete() if message == "delete" else super().receive(message, sender)
+
+    assert len((await ask(world, Cart))["note"]) == 1_000
+    for size in (1_000, 900):
+        await ask(world, Cart, {"note": "m" * size})
+    with pytest.raises(CodecError, match="the limit is 1 MB"):
+        await ask(world, Cart, {"note": "m" * 901})
+    assert (await ask(world, Cart))["note"] == "m" * 900
+    await ask(world, Cart, "delete")
+    assert (await ask(world, Cart))["text"] == ""

@@ -15,7 +15,8 @@ from holon_actors import (
     resource,
 )
 from holon_actors.durable import CodecError, DurableEngine, Entity, KeyReused
-from holon_actors.durable.entities import activation
+from holon_actors.durable.entities import activation, turns
+from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.rows.entity_layouts import DeadLetter
 from tests.durable.bank import Account, Balance, Deposit, Read, Transfer, action, log_of
 from tests.durable.kit import durable, simulated
@@ -271,3 +272,121 @@ async def test_hooks_get_resources_run_around_each_activation_and_cannot_change_
     assert sorted(seen) == ["started a hello", "started b hello", "stopped a"]
     await world.stop(node)
     assert seen[-1] == "stopped b"
+
+
+@pytest.fixture
+def warned(monkeypatch):
+    """The warnings about turns and hooks."""
+    texts = []
+    monkeypatch.setattr(turns._log, "warning", lambda text, *args, **_: texts.append(text % args))
+    return texts
+
+
+def meter(seen, **hooks):
+    """Return an entity class that notes its hooks, and runs the actions that it gets."""
+
+    class Meter(Account, idle_timeout=10):
+        def started(self):
+            seen.append("started")
+            hooks.get("started", id)(self)
+
+        def stopped(self):
+            seen.append(f"stopped at {self.state.amount}")
+
+    return Meter
+
+
+def change(entity):
+    entity.state.amount += 100
+
+
+async def change_after(entity, seconds):
+    await asyncio.sleep(seconds)
+    change(entity)
+
+
+def by_task(entity):
+    entity.task = asyncio.create_task(change_after(entity, 1))
+
+
+def by_callback(entity, seconds=1):
+    asyncio.get_running_loop().call_later(seconds, change, entity)
+
+
+async def by_async_turn(entity):
+    await asyncio.sleep(0.1)
+    by_task(entity)
+
+
+def by_unstorable_value(entity):
+    asyncio.get_running_loop().call_later(1, entity.state.log.append, object())
+
+
+@simulated
+async def test_the_instance_of_a_failed_turn_is_stopped_with_the_previous_state(world, warned):
+    async def fail_later(self):
+        change(self)
+        await asyncio.sleep(1)
+        raise ZeroDivisionError
+
+    cls = meter(seen := [])
+    await world.start(entities=[cls])
+    ref = world.client.ref(cls, "m")
+    await ref.ask(Deposit(1))
+    for fail in (lambda self: [change(self), 1 / 0], fail_later):
+        with pytest.raises(ZeroDivisionError):
+            await ref.ask(action(fail))
+    await asyncio.sleep(20)
+    assert seen == ["started", "stopped at 1"] * 2
+    assert warned == []
+
+
+@pytest.mark.parametrize("wait_s", [2, 20], ids=["next turn", "passivation"])
+@pytest.mark.parametrize("leave", [by_task, by_callback, by_async_turn, by_unstorable_value])
+@simulated
+async def test_a_change_outside_a_turn_is_undone_with_a_warning(world, warned, leave, wait_s):
+    cls = meter(seen := [])
+    node = await world.start(entities=[cls])
+    ref = world.client.ref(cls, "m")
+    await ref.ask(action(leave))
+    assert await ref.ask(Deposit(1)) == 1
+    await asyncio.sleep(wait_s)
+    assert await ref.ask(Read()) == Balance(1)
+    await world.stop(node)
+    assert set(seen) == {"started", "stopped at 1"}
+    (text,) = warned
+    assert text.endswith("code outside a turn has changed the state, which is undone")
+
+
+@simulated
+async def test_a_change_by_a_task_of_started_is_undone_with_a_warning(world, warned):
+    cls = meter([], started=by_task)
+    await world.start(entities=[cls])
+    for amount in (1, 2):
+        assert await world.client.ref(cls, "m").ask(Deposit(1)) == amount
+        await asyncio.sleep(2)
+    assert len(warned) == 1
+
+
+@simulated
+async def test_a_change_after_the_passivation_is_reported(world, warned):
+    cls = meter([])
+    await world.start(entities=[cls])
+    await world.client.ref(cls, "m").ask(action(lambda self: by_callback(self, 30)))
+    await asyncio.sleep(40)
+    (text,) = warned
+    assert text.endswith("the state was changed after stopped(), and is not stored")
+
+
+@simulated
+async def test_a_turn_serializes_the_state_once_unless_something_is_left_running(
+    world, monkeypatch
+):
+    account, dump, dumps = await ada(world), EntityType.dump, []
+    await account.ask(action(by_callback))
+    await asyncio.sleep(2)
+    await account.ask(Deposit(1))
+    monkeypatch.setattr(EntityType, "dump", lambda *a, **k: dumps.append(1) or dump(*a, **k))
+    for _ in range(5):
+        await account.ask(Deposit(1))
+    assert len(dumps) == 5

@@ -47,6 +47,7 @@ STATE_BYTES_MAX = 1024 * 1024
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
 _DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
+_UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
 Fields = dict[str, tuple[int, Any]]  # by name: the checksum and the stored value
@@ -104,19 +105,22 @@ class EntityType:
         """Return the state of an entity that has none stored."""
         return Loaded(self._state_class(), {})
 
-    def dump(self, state: Any, unknown: Fields) -> bytes:
-        """Return the bytes of a state. Raises `CodecError`."""
+    def dump(self, state: Any, unknown: Fields, *, max_bytes: float = STATE_BYTES_MAX) -> bytes:
+        """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`."""
         if type(state) not in self._accepted:
             wanted = self._state_class.__name__
             given = type(state).__name__
             raise CodecError(f"the state of entity {self.name} must be a {wanted}, not a {given}")
-        if not self._attributes.issuperset(_attributes_of(state)):
+        if not self._attributes.issuperset(getattr(state, "__dict__", ())):
             self._check_attributes(state)
         items: list[Any] = []
         extra = getattr(state, "__pydantic_extra__", None) or {}
         try:
             for name, checksum in self._checksums.items():
-                if hasattr(state, name):  # a field with init=False may not be set yet
+                value: Any = getattr(state, name, _UNSET)
+                if type(value) in _INLINE or (type(value) is int and value.bit_length() < 64):
+                    items += name, checksum, value  # as `_stored` does, without two calls
+                elif value is not _UNSET:  # a field with init=False may not be set yet
                     items += name, checksum, _stored(_field_of(state, name))
             for name, value in extra.items():
                 items += name, _NO_HINT, _stored(value)
@@ -125,7 +129,7 @@ class EntityType:
         for name, field in unknown.items():
             items += () if name in extra else (name, *field)
         data = pack(*items)
-        if len(data) > STATE_BYTES_MAX:
+        if len(data) > max_bytes:
             raise values.ValueTooLarge(
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )

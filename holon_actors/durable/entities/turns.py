@@ -1,16 +1,25 @@
 """Runs the user's code of one entity: its hooks, and its handler as a transaction.
 
 Each turn and each hook runs in its own copy of the context, as an entity serves many callers.
+
+A change of the state outside a turn is undone with a warning. Finding one takes a serialization,
+so before a turn that is done only if code of the instance may have run since the last one: after
+an async turn, or while a task or a callback has a copy of the context of a turn or a hook. It is
+always done before `stopped`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
+from math import inf
+from sys import getrefcount
 from typing import Any, Protocol
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
@@ -20,7 +29,8 @@ from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
-from holon_actors.durable.entities.states import EntityType, Loaded
+from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType, Fields, Loaded
+from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
 
 __all__ = ["Handled", "Outcome", "Turns"]
@@ -58,6 +68,55 @@ class TurnHost(Protocol):
         """Return the resources of `receive`, which are open."""
 
 
+class _Marker:
+    """Exists as long as a task or a callback that an instance has created. asyncio gives each of
+    those a copy of the context, whose `current_turn` refers to the marker.
+    """
+
+    __slots__ = ("__weakref__", "last_check")
+
+    last_check: _LastCheck
+
+
+class _Effects(Effects):
+    __slots__ = ("marker",)
+
+    marker: _Marker  # not set if the turn has left nothing running
+
+
+def _references(handled: Handled) -> int:
+    return getrefcount(handled.effects)
+
+
+_WITHOUT_CONTEXT = _references(Handled(b"", None, _Effects.__new__(_Effects)))
+
+
+@dataclass(slots=True)
+class _LastCheck:
+    """Warns of a change after `stopped`, once the last task of the instance is gone."""
+
+    name: Name
+    kind: EntityType
+    instance: Entity[Any]
+    unknown: Fields
+    expected: bytes
+
+    def __del__(self) -> None:
+        if _differs(self.kind, self.instance, self.unknown, self.expected):
+            _log.warning("%s: the state was changed after stopped(), and is not stored", self.name)
+
+
+def _differs(kind: EntityType, instance: Entity[Any], unknown: Fields, expected: bytes) -> bool:
+    try:
+        return kind.dump(instance.state, unknown, max_bytes=inf) != expected
+    except Exception:  # noqa: BLE001  # it could be serialized before
+        return True
+
+
+def _no_marker() -> None:
+    return None
+
+
 class Turns:
     """An instance of an entity class. After a failed turn there is a new one. `durable` waits
     until the turns so far are committed.
@@ -73,7 +132,7 @@ class Turns:
     ) -> None:
         self.is_async = iscoroutinefunction(kind.cls.receive)
         self.is_stopping = False  # in `stopped`
-        self.state = kind.dump(*loaded)  # after the last turn that succeeded
+        self.state = kind.dump(*loaded, max_bytes=inf)  # after the last turn that succeeded
         self._host = host
         self._kind = kind
         self._name = name
@@ -81,7 +140,12 @@ class Turns:
         self._loaded: Loaded | None = loaded
         self._unknown = loaded.unknown
         self._instance: Entity[Any] | None = None
-        self._deleted: Entity[Any] | None = None  # until its `stopped` is called
+        self._retired: Entity[Any] | None = None  # takes no more turns, and awaits its `stopped`
+        # The instance's state between turns. After a reload its bytes may differ from `state`,
+        # for example in the order of a set.
+        self._expected = self.state
+        self._marker: Callable[[], _Marker | None] = _no_marker
+        self._needs_check = False  # the state may have been changed since the last turn
 
     @property
     def is_started(self) -> bool:
@@ -98,27 +162,32 @@ class Turns:
         try:
             instance = self._kind.cls()
             instance.key = self._name.key
-            instance.state = (loaded or self._reloaded()).state
+            if loaded is None:
+                self._reload(instance)
+            else:
+                instance.state, self._expected = loaded.state, self.state
             await self._hook(
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
             await self._host.resources_of(self._kind, "receive")  # opens them
         except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
-        self._instance = instance
+        self._instance, self._retired = instance, None
         return None
 
     async def stop(self) -> None:
-        """Call `stopped`, if there is an instance. It has a time limit, as the entity takes no
-        message in the meantime.
+        """Call `stopped`, if an instance has not had that call. It has a time limit, as the entity
+        takes no message in the meantime. No turn and no `start` may be running.
         """
-        instance = self._deleted if self._instance is None else self._instance
-        self._instance = self._deleted = None
+        instance = self._retired if self._instance is None else self._instance
+        self._instance = self._retired = None
         if instance is None:
             return
         limit = asyncio.timeout(_STOPPED_S)
         self.is_stopping = True
         try:
+            with suppress(StateUnreadable):  # `stopped` is called nevertheless
+                self._undo_change(instance, "code outside a turn")
             async with limit:
                 await steps_in(copy_context(), self._hook(instance, "stopped", {}))
         except BaseException as error:  # noqa: BLE001  # no caller waits for it
@@ -129,23 +198,38 @@ class Turns:
                 _log.error("%s: stopped() has failed", self._name, exc_info=failure)
         finally:
             self.is_stopping = False
+            self._check_after_last_task(instance)
+
+    def _check_after_last_task(self, instance: Entity[Any]) -> None:
+        marker, self._marker = self._marker(), _no_marker
+        if marker is not None:
+            marker.last_check = _LastCheck(
+                self._name, self._kind, instance, self._unknown, self._expected
+            )
 
     async def _hook(self, instance: Entity[Any], hook: str, resources: dict[str, Any]) -> None:
         if getattr(type(instance), hook) is getattr(Entity, hook):
             return
-        before = self._kind.dump(instance.state, self._unknown)
         effects = self._start_turn(None)
+        self._mark(effects)
         try:
             if isawaitable(result := getattr(instance, hook)(**resources)):
                 await result
         finally:
             effects.is_open = False
-        if self._kind.dump(instance.state, self._unknown) != before:
-            _log.warning("%s: %s() has changed the state, which is undone", self._name, hook)
-            instance.state = self._reloaded().state
+        if hook == "started":
+            self._retired = instance  # in case the rest of the start fails
+        self._undo_change(instance, f"{hook}()")
 
-    def _reloaded(self) -> Loaded:
-        return self._kind.load(self._name, self.state, self._kind.version)
+    def _undo_change(self, instance: Entity[Any], cause: str) -> None:
+        if _differs(self._kind, instance, self._unknown, self._expected):
+            _log.warning("%s: %s has changed the state, which is undone", self._name, cause)
+            self._reload(instance)
+
+    def _reload(self, instance: Entity[Any]) -> None:
+        """Give an instance the state after the last turn that succeeded."""
+        instance.state = self._kind.load(self._name, self.state, self._kind.version).state
+        self._expected = self._kind.dump(instance.state, self._unknown, max_bytes=inf)
 
     # --- a turn ---
 
@@ -155,7 +239,19 @@ class Turns:
         """Run the handler on the message that `load` returns. The entity is started."""
         context = copy_context()
         outcome = context.run(self._handle, load, sender, has_caller)
-        return outcome if isinstance(outcome, Outcome) else steps_in(context, outcome)
+        if type(outcome) is not Handled:
+            return outcome if isinstance(outcome, Outcome) else steps_in(context, outcome)
+        del context  # now only its copies refer to the effects
+        if _references(outcome) > _WITHOUT_CONTEXT:
+            self._mark(outcome.effects)
+        return outcome
+
+    def _mark(self, effects: Effects) -> None:
+        """Note that a turn or a hook may leave something running."""
+        assert isinstance(effects, _Effects)
+        effects.marker = self._marker() or _Marker()
+        self._marker = weakref.ref(effects.marker)
+        self._needs_check = True
 
     def _handle(
         self, load: Callable[[], Any], sender: Any, has_caller: bool
@@ -164,12 +260,16 @@ class Turns:
         assert instance is not None
         effects = self._start_turn(instance)
         try:
+            if self._needs_check:
+                self._needs_check = self._marker() is not None
+                self._undo_change(instance, "code outside a turn")
             message = load()
             allow_reply(message.__class__)
             ref = sender and bound_ref(sender[0], sender[1], self._host.owner)
             resources = self._kind.needs["receive"] and self._host.open_resources(self._kind)
             reply = instance.receive(message, ref or None, **resources)
             if type(reply) not in _NOT_AWAITABLE and isawaitable(reply):
+                self._mark(effects)
                 return self._finish_later(instance, effects, reply, type(message), has_caller)
             return self._finish(instance, effects, reply if has_caller else None)
         except BaseException as error:  # noqa: BLE001
@@ -177,7 +277,7 @@ class Turns:
 
     def _start_turn(self, instance: Entity[Any] | None) -> Effects:
         host = self._host
-        effects = Effects(self._name, host.connection.rng, host.name_of_flow)
+        effects = _Effects(self._name, host.connection.rng, host.name_of_flow)
         current_turn.set(effects)
         current_engine.set(host.owner)
         if instance is not None:
@@ -216,14 +316,16 @@ class Turns:
         effects.is_open = False
         data = values.dump(reply, any_class=True)
         if effects.is_deleted:
-            self._instance = None
             self._loaded = self._kind.new_state()
             self._unknown = {}
-            self.state = self._kind.dump(*self._loaded)
-            self._deleted = instance
-            instance.state = self._kind.new_state().state
+            self.state = self._kind.dump(*self._loaded, max_bytes=inf)
+            self._retire(instance)
             return Handled(data, None, effects)
-        before, self.state = self.state, self._kind.dump(instance.state, self._unknown)
+        # New code can load a state that exceeds the limit, which then must not grow.
+        limit = max(len(self._expected), STATE_BYTES_MAX)
+        before = self.state
+        self.state = self._kind.dump(instance.state, self._unknown, max_bytes=limit)
+        self._expected = self.state
         return Handled(data, None if self.state == before else self.state, effects)
 
     def _roll_back(
@@ -231,8 +333,16 @@ class Turns:
     ) -> Exception:
         instance._effects = None
         effects.is_open = False
-        self._instance = None
+        self._mark(effects)
+        self._retire(instance)
         return self._error_of(error, "receive")
+
+    def _retire(self, instance: Entity[Any]) -> None:
+        """Keep an instance for its `stopped`, without the changes that are not stored."""
+        if self._instance is instance:
+            self._instance, self._retired = None, instance
+        with suppress(Exception):  # the next `start` reports it
+            self._reload(instance)
 
     def _error_of(self, error: BaseException, hook: str) -> Exception:
         if isinstance(error, Exception):
