@@ -47,7 +47,8 @@ from holon_actors.mesh.service_table import BUSY, KnownNode, Service, ServiceTab
 from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.serving import Code, OutcomeUnknown
-from holon_actors.serving.errors import listed
+from holon_actors.serving.errors import KeyInUse, KeyReused, listed
+from holon_actors.serving.stored_answers import key_of_caller
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_number
 
@@ -80,8 +81,23 @@ class Calling:
     named: bool = False  # as above
     limit_s: float = 0.0  # the seconds from the begin to the deadline
 
+    def key_for_node(self) -> str | None:
+        """Return the idempotency key to send. A node of an older release ignores the caller, so it
+        gets the key that a newer one would derive. Both then find the same record in a store.
+        """
+        if self.key is None or self.found.knows_callers(self.sent_to):
+            return self.key
+        return key_of_caller(self.key, current_caller.get())
+
     def correct(self, error: Exception) -> None:
-        """Add to the error that ends the call whether an earlier attempt may have run."""
+        """Add to the error that ends the call whether an earlier attempt may have run, and have it
+        name the idempotency key that the caller gave.
+        """
+        is_of_key = self.key is not None and type(error) in (KeyInUse, KeyReused)
+        if is_of_key and vars(error).get("key") == self.key_for_node():
+            original = type(error)(self.key)
+            error.args = original.args
+            vars(error).update(vars(original))
         if self.lost and isinstance(error, _BEFORE_A_RUN):
             note_may_have_run(error, "a node was lost during the call")
 
@@ -342,7 +358,7 @@ class Caller:
             calling.data,
             calling.version,
             None if left_s == math.inf else left_s,
-            calling.key,
+            calling.key and calling.key_for_node(),
             "" if trace is None else trace.traceparent,
             "" if trace is None else trace.state,
             dict(context) if context else None,

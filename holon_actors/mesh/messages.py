@@ -135,7 +135,8 @@ class Offer:
     # What `flows.inputs.Parameters` has, in its order, so that wrong input does not travel. None if
     # the flow takes one value.
     parameters: list[Any] | None = None
-    durable: bool = False  # each call becomes a job
+    # Each call becomes a job. None from a node so old that it also ignores `CallFlow.caller`.
+    durable: bool | None = None
 
 
 @message(name="holon.mesh.Offers")

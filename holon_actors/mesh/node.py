@@ -272,6 +272,7 @@ class MeshNode(FlowHost):
             trace=current_trace.get(),
             context=dict(current_context()),
             nested=_node_of_flow() is self,
+            caller=current_caller.get(),
         )
         token = current_node.set(self)  # of the flow that begins
         try:

@@ -92,7 +92,7 @@ class Service:
         self.is_offered = True
         self.inputs[parameters_of(offer)] += 1
         self.once += offer.at_most_once
-        self.durable += offer.durable
+        self.durable += bool(offer.durable)
 
     def discard(self, instance: str) -> None:
         """Forget what an instance offers."""
@@ -100,11 +100,16 @@ class Service:
         if offer is not None:
             self.is_offered = bool(self.offers)
             self.once -= offer.at_most_once
-            self.durable -= offer.durable
+            self.durable -= bool(offer.durable)
             parameters = parameters_of(offer)
             self.inputs[parameters] -= 1
             if not self.inputs[parameters]:
                 del self.inputs[parameters]
+
+    def knows_callers(self, instance: str) -> bool:
+        """True if an instance keeps the idempotency keys of different callers apart."""
+        offer = self.offers.get(instance)
+        return offer is not None and offer.durable is not None
 
     def check_input(self, data: Any) -> list[str]:
         """Return the instances whose version of the flow does not take the input: mostly none.
