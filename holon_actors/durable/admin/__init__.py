@@ -16,6 +16,7 @@ from holon_actors.durable.admin.job_checks import CheckReport, JobProblem, check
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
 from holon_actors.durable.admin.job_views import COUNT_MAX, json_text
+from holon_actors.durable.admin.message_drops import Dropped, MessageNotFound, drop_messages
 from holon_actors.durable.admin.plain_values import Plain, plain_result
 from holon_actors.durable.entities import JsonMessage, allow_classes_of
 
@@ -27,12 +28,14 @@ __all__ = [
     "CrashStore",
     "CrashingConnection",
     "DeadLetterInfo",
+    "Dropped",
     "EntityDetails",
     "EntityInfo",
     "Event",
     "HostSummary",
     "JobProblem",
     "JsonMessage",
+    "MessageNotFound",
     "Plain",
     "Search",
     "StateProblem",
@@ -42,6 +45,7 @@ __all__ = [
     "allow_classes_of",
     "check_jobs",
     "dead_letters",
+    "drop_messages",
     "entity_queries",
     "find_jobs",
     "job_views",

@@ -41,8 +41,8 @@ _ID = re.compile(r"(?:[0-9a-f]{2}){1,64}")
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterInfo:
-    """A dead letter. `type` and `key` are those of the entity that has failed to handle a "message"
-    or a "reminder", or has submitted a "job". For a job, `message` is its input.
+    """A dead letter. `type` and `key` are those of the entity that has not handled a "message", a
+    "reminder" or an "ask", or has submitted a "job". For a job, `message` is its input.
     """
 
     id: str

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from math import inf
 from typing import Any
 
 from holon_transports.errors import CodecError
 
 from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.durable.admin.message_checks import INBOXES, Unreadable, find_unreadable
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.entities import Entity, EntityType, HostInfo, Hosts, plain_state, types_of
@@ -47,7 +49,6 @@ __all__ = [
     "read_history",
 ]
 
-_INBOXES = Name("", "").inbox[:1]
 _PAGE = 1_000  # entities
 _LARGE_PAGE = 16  # states of up to 1 MB
 _SHORT = 64  # bytes at the start of a string that its part of a key always has
@@ -98,11 +99,12 @@ class ReminderInfo:
 
 @dataclass(frozen=True, slots=True)
 class WaitingMessage:
-    """A stored message that has not been handled yet."""
+    """A stored message that has not been handled yet. `id` identifies it for `drop_messages`."""
 
     sent_at: float
     sender: Name | None
     message: Plain
+    id: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +149,11 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class StateProblem:
-    """An entity whose state is "unreadable", or with "type-missing" all `count` of a type."""
+    """An entity whose state is "unreadable", or with "type-missing" all `count` of a type.
+
+    With "unreadable-message" and "unreadable-reminder", `count` of them have one `message_type` and
+    one error. `key` is the entity of the first, and `id` its id, or the name of a reminder.
+    """
 
     type: str
     key: str | None
@@ -155,14 +161,20 @@ class StateProblem:
     field: str | None
     detail: str
     count: int = 1
+    message_type: str | None = None
+    id: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class StateReport:
-    """The number of entities that were checked, and what new code would not read."""
+    """The numbers of entities, reminders and waiting messages that were checked, and what new code
+    would not read.
+    """
 
     checked: int
     problems: list[StateProblem]
+    reminders: int = 0
+    messages: int = 0
 
 
 async def _read(
@@ -182,13 +194,13 @@ async def entity_types(connection: StoreConnection, limit: int | None = None) ->
     snapshot = await _read(connection, [keys.under(keys.LEASES)])
     hosts = _hosts_in(snapshot.rows[0])
     names = {keys.text(name): name for host in hosts.by_engine.values() for name in host.versions}
-    for prefix in (HEADS, _INBOXES):
+    for prefix in (HEADS, INBOXES):
         names = await _types_under(connection, prefix) | names
     found = []
     for part, name in names.items():
         of_type = hosts.of_type(name)
         only_read = [keys.under(EMPTY_HEADS + keys.text(host.engine) + part) for host in of_type]
-        stored = [keys.under(HEADS + part, limit), keys.under(_INBOXES + part, limit)]
+        stored = [keys.under(HEADS + part, limit), keys.under(INBOXES + part, limit)]
         count, waiting, *empty = (await _read(connection, [], [*stored, *only_read])).counts
         summaries = [_summary(host, name, snapshot.now) for host in of_type]
         count = count if count == limit else count - sum(empty)
@@ -289,7 +301,7 @@ async def describe_entity(
         events=head.events,
         reminders=[ReminderInfo(r.name, r.due, r.every_s, plain_of(r.data)) for r in reminders],
         waiting=snapshot.counts[0],
-        messages=[_waiting(Stored.of(row.value)) for row in inbox],
+        messages=[_waiting(name, row) for row in inbox],
         failure=failure,
     )
 
@@ -301,9 +313,11 @@ def _state_of(data: bytes) -> Any:
         return f"<{error}>"
 
 
-def _waiting(stored: Stored) -> WaitingMessage:
+def _waiting(name: Name, row: Row) -> WaitingMessage:
+    stored = Stored.of(row.value)
     sender = Name(*stored.sender) if stored.sender else None
-    return WaitingMessage(stored.sent_at, sender, plain_message(stored))
+    message_id = row.key[len(name.inbox) :].hex()
+    return WaitingMessage(stored.sent_at, sender, plain_message(stored), message_id)
 
 
 async def read_history(
@@ -322,22 +336,24 @@ async def read_history(
 async def check_states(
     connection: StoreConnection, classes: Iterable[type[Entity[Any]]]
 ) -> StateReport:
-    """Read all stored states as if `classes` were the only code. It runs their `upgrade`, but no
-    hook and no handler. Raises `ConfigError` for an invalid class.
+    """Read all stored states, reminders and waiting messages as if `classes` were the only code. It
+    runs their `upgrade`, but no hook and no handler. Raises `ConfigError` for an invalid class.
     """
     kinds = types_of(classes)
-    checked = 0
+    checked = reminders = messages = 0
     problems = list[StateProblem]()
     for each in await entity_types(connection):
         if each.type in kinds:
             of_type = await _check_type(connection, kinds[each.type])
             checked += of_type.checked
+            reminders += of_type.reminders
+            messages += of_type.messages
             problems += of_type.problems
         elif each.count or each.waiting:
             detail = f"there is no entity class with the name {each.type!r}"
             checked += each.count
             problems.append(StateProblem(each.type, None, "type-missing", None, detail, each.count))
-    return StateReport(checked, problems)
+    return StateReport(checked, problems, reminders, messages)
 
 
 async def _check_type(connection: StoreConnection, kind: EntityType) -> StateReport:
@@ -353,7 +369,29 @@ async def _check_type(connection: StoreConnection, kind: EntityType) -> StateRep
         checked += len(found)
         problems += filter(None, found)
         page = page._replace(start=rows[-1].key + b"\x00")
-    return StateReport(checked, problems)
+    reminders, groups = await find_unreadable(connection, kind.name, "reminder")
+    problems += [await _group_problem(connection, kind, "reminder", each) for each in groups]
+    messages, groups = await find_unreadable(connection, kind.name, "message")
+    problems += [await _group_problem(connection, kind, "message", each) for each in groups]
+    return StateReport(checked, problems, reminders, messages)
+
+
+async def _group_problem(
+    connection: StoreConnection, kind: EntityType, what: str, group: Unreadable
+) -> StateProblem:
+    """Take the key from the entity's row if there is one, as row keys shorten a long key."""
+    head = keys.only(HEADS + keys.text(kind.name) + group.key_part)
+    (rows,) = (await _read(connection, [head])).rows
+    return StateProblem(
+        type=kind.name,
+        key=EntityHead.of(rows[0].value).key if rows else _text_of(group.key_part),
+        reason=f"unreadable-{what}",
+        field=None,
+        detail=group.error,
+        count=group.count,
+        message_type=group.message_type,
+        id=group.id,
+    )
 
 
 async def _check_large(
@@ -371,7 +409,8 @@ async def _check_large(
 
 def _problem_of(kind: EntityType, head: EntityHead, data: bytes) -> StateProblem | None:
     try:
-        kind.dump(*kind.load(Name(head.type, head.key), data, head.version))  # as an activation
+        loaded = kind.load(Name(head.type, head.key), data, head.version)
+        kind.dump(*loaded, max_bytes=inf)  # as an activation
     except StateUnreadable as error:
         return StateProblem(head.type, head.key, "unreadable", error.field, error.reason)
     except CodecError as error:

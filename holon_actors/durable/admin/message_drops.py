@@ -1,0 +1,216 @@
+"""Turns waiting messages and reminders into dead letters, without the user's classes.
+
+The entity's row guards the write, as it does that of a turn. So a message is either handled or
+dropped: if the drop comes first, the owner's next write fails, and it activates the entity again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from holon_actors.durable.admin.plain_values import Plain, plain_message
+from holon_actors.durable.codec import dump_error
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.entities.write_buffer import WriteBuffer
+from holon_actors.durable.errors import StoreUnavailable
+from holon_actors.durable.rows import (
+    DEAD_LETTERS,
+    DeadLetter,
+    EntityHead,
+    Name,
+    Reminder,
+    Stored,
+    keys,
+)
+from holon_actors.errors import HolonError, Rejected
+from holon_actors.storage.store import ABSENT, Write
+from holon_actors.util.wire_names import wire_named
+
+__all__ = ["Dropped", "MessageNotFound", "drop_messages"]
+
+_ID = re.compile(r"(?:[0-9a-f]{2}){1,256}")
+_CONFLICTS_S = 20.0  # must be less than the time limit of a store connection
+_BACKOFF_S = 0.01
+
+
+@wire_named("holon.durable.MessageNotFound")
+class MessageNotFound(HolonError, LookupError):
+    """An entity has no such waiting message or reminder. Nothing has been dropped."""
+
+
+@dataclass(frozen=True, slots=True)
+class Dropped:
+    """A "message" with its id, or a "reminder" with its name, and the id of its dead letter.
+    `next_due` is the next time of a periodic reminder that continues.
+    """
+
+    kind: str
+    id: str
+    message: Plain
+    dead_letter: str
+    next_due: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Selection:
+    ids: Sequence[str] = ()
+    reminders: Sequence[str] = ()
+    failed_due: float | None = None  # only this occurrence of the one reminder is dropped
+
+
+@dataclass(frozen=True, slots=True)
+class _Waiting:
+    id: str
+    key: bytes  # of its row
+    content: bytes  # a `Stored` row
+    reminder: Reminder | None = None
+
+
+async def drop_messages(
+    connection: StoreConnection,
+    entity_type: str,
+    key: str,
+    ids: Sequence[str] = (),
+    reminders: Sequence[str] = (),
+) -> list[Dropped]:
+    """Drop the waiting messages with some ids and the reminders with some names, all or none. A
+    periodic reminder is cancelled.
+
+    Without either, drop the message or reminder that has failed, or else the first waiting message.
+    A periodic reminder then continues with its next interval.
+
+    Raises `MessageNotFound`, `StoreUnavailable`, and `ConfigError` if the store cannot be used.
+    """
+    name = Name(entity_type, key)
+    async with connection.time_limit():
+        # Selected only once, or a retry could drop the successor of a message that was handled.
+        selection = _Selection(sorted({*ids}), sorted({*reminders}))
+        if not (ids or reminders):
+            selection = await _select_first(connection, name)
+        until = connection.local_time() + _CONFLICTS_S
+        while (dropped := await _try_drop(connection, name, selection)) is None:
+            if connection.local_time() >= until:
+                reason = f"{name} has changed during every attempt, so nothing was dropped"
+                raise StoreUnavailable(connection.store.name, reason)
+            await asyncio.sleep(connection.rng.uniform(0, _BACKOFF_S))
+        return dropped
+
+
+async def _select_first(connection: StoreConnection, name: Name) -> _Selection:
+    ranges = [keys.only(name.head), keys.under(name.reminders), keys.under(name.inbox, 1)]
+    heads, reminders, inbox = (await connection.read(ranges)).rows
+    failure = EntityHead.of(heads[0].value).failure if heads else None
+    failed: bytes = failure[0] if failure else b""
+    for row in reminders:
+        if row.key == failed:
+            reminder = Reminder.of(row.value)
+            return _Selection(reminders=[reminder.name], failed_due=reminder.due)
+    if not inbox:
+        raise MessageNotFound(f"{name} has no waiting message, and no reminder that has failed")
+    first = failed if failed.startswith(name.inbox) else inbox[0].key
+    return _Selection(ids=[first[len(name.inbox) :].hex()])
+
+
+async def _try_drop(
+    connection: StoreConnection, name: Name, selection: _Selection
+) -> list[Dropped] | None:
+    """Make one attempt. Returns None if it has to be repeated."""
+    rows = [keys.only(_key_of(name, each)) for each in selection.ids]
+    snapshot = await connection.read([keys.only(name.head), keys.under(name.reminders), *rows])
+    heads, reminders, *messages = snapshot.rows
+    buffer = WriteBuffer(
+        EntityHead.of(heads[0].value) if heads else EntityHead(*name),
+        heads[0].stamp if heads else ABSENT,
+        (Reminder.of(row.value) for row in reminders),
+        connection.new_row_version,
+    )
+    try:
+        waiting = _find(buffer, selection, {row.key: row.value for of in messages for row in of})
+    except MessageNotFound:
+        if heads and buffer.head.owner is None and buffer.head.is_empty:
+            await connection.write(buffer.write())  # deletes the row that `_create_row` has made
+        raise
+    if not heads:
+        await _create_row(connection, name)
+        return None
+    for each in waiting:
+        _drop(buffer, each, connection.ordered(snapshot.now))
+    buffer.put_inbox_marker()  # so that the owner notices
+    write = buffer.write()
+    letters = [key for key, _ in write.puts if key.startswith(DEAD_LETTERS)]
+    # A write also returns False if its response was lost, and the owner has written since.
+    if not await connection.write(write) and not any(await connection.get(letters)):
+        return None
+    return [_dropped(buffer, *each) for each in zip(waiting, letters, strict=True)]
+
+
+def _key_of(name: Name, message_id: str) -> bytes:
+    """Return the key of a message. For a string that is not an id, it is an unused key."""
+    return name.inbox + (bytes.fromhex(message_id) if _ID.fullmatch(message_id) else b"")
+
+
+async def _create_row(connection: StoreConnection, name: Name) -> None:
+    """Give an entity a row, unless it has one by now. A missing row guards nothing: it is missing
+    again after a host has handled the message without a change, and released the entity.
+
+    The second write gives it a row version that no late copy of the first one can restore.
+    """
+    value = EntityHead(*name).packed()
+    first, second = connection.new_row_version(), connection.new_row_version()
+    if await connection.write(Write(name.head, ABSENT, first, value)):
+        await connection.write(Write(name.head, first, second, value))
+
+
+def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) -> list[_Waiting]:
+    name = buffer.name
+    found = []
+    for message_id in selection.ids:
+        if (key := _key_of(name, message_id)) not in rows:
+            raise MessageNotFound(
+                f"{name} has no waiting message with the id {message_id!r}; it may have been"
+                " handled already"
+            )
+        found.append(_Waiting(message_id, key, rows[key]))
+    for reminder_name in selection.reminders:
+        reminder = buffer.reminders.get(reminder_name)
+        if selection.failed_due is None:
+            if reminder is None:
+                raise MessageNotFound(f"{name} has no reminder with the name {reminder_name!r}")
+            reminder = replace(reminder, every_s=None)
+        elif reminder is None or reminder.due != selection.failed_due:
+            raise MessageNotFound(f"the reminder {reminder_name!r} of {name} no longer waits")
+        content = Stored(reminder.data, reminder.due, [*name]).packed()
+        found.append(_Waiting(reminder_name, buffer.key_of(reminder_name), content, reminder))
+    return found
+
+
+def _drop(buffer: WriteBuffer, waiting: _Waiting, now: float) -> None:
+    head = buffer.head
+    failure, wake_at = head.failure, head.wake_at
+    buffer.consume(waiting.key, waiting.reminder, now)
+    attempts, reason = 0, "dropped with `holon entities drop`"
+    if failure is not None and failure[0] == waiting.key:
+        attempts, reason = failure[1], f"{reason}, after {failure[3]}"
+    elif failure is not None:  # another one keeps its attempts, and the time of its retry
+        head.failure, head.wake_at = failure, wake_at
+    error = dump_error(Rejected(reason))
+    kind = _kind_of(waiting)
+    buffer.add_dead_letter(DeadLetter(*buffer.name, kind, waiting.content, error, attempts, now))
+
+
+def _kind_of(waiting: _Waiting) -> str:
+    return "message" if waiting.reminder is None else "reminder"
+
+
+def _dropped(buffer: WriteBuffer, waiting: _Waiting, letter_key: bytes) -> Dropped:
+    remaining = waiting.reminder and buffer.reminders.get(waiting.id)
+    return Dropped(
+        kind=_kind_of(waiting),
+        id=waiting.id,
+        message=plain_message(Stored.of(waiting.content)),
+        dead_letter=letter_key[len(DEAD_LETTERS) :].hex(),
+        next_due=remaining.due if remaining else None,
+    )
