@@ -117,7 +117,10 @@ def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
 
     yield (durable.StoreUnavailable,), ExitCode.UNREACHABLE
     yield (durable.KeyReused, durable.ValueTooLarge, MessageRejected), ExitCode.USAGE
-    yield (errors.EntityTypeNotFound,), ExitCode.NOT_FOUND
+
+    from holon_actors.durable.admin import MessageNotFound  # noqa: PLC0415 - as above
+
+    yield (errors.EntityTypeNotFound, MessageNotFound), ExitCode.NOT_FOUND
 
     from holon_actors import viz  # noqa: PLC0415 - as above
     from holon_actors.runtime import WrongIsolation  # noqa: PLC0415 - as above

@@ -17,7 +17,7 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import data_only_stdout, render, terminal_width
 from holon_actors.cli.store_client import responding
 from holon_actors.durable import DurableEngine, Entity
-from holon_actors.durable.admin import entity_queries
+from holon_actors.durable.admin import MessageNotFound, drop_messages, entity_queries
 from holon_actors.durable.client import check_id
 from holon_actors.typed_values.to_json import dump_json
 
@@ -118,8 +118,20 @@ class StoredEntities:
         else:
             click.echo(render(reply, "auto", compact=False, terminal_width=terminal_width()))
 
+    async def drop(
+        self, entity_type: str, key: str, ids: Sequence[str], reminders: Sequence[str]
+    ) -> None:
+        """Turn waiting messages or reminders into dead letters. Raises `MessageNotFound`."""
+        check_id("KEY", key)
+        try:
+            dropped = await drop_messages(self._connection, entity_type, key, ids, reminders)
+        except MessageNotFound:
+            await self._check_type(entity_type)
+            raise
+        self._print(entity_views.dropped_data(dropped), lambda: entity_views.dropped_text(dropped))
+
     async def check(self, classes: Sequence[type[Entity[Any]]]) -> None:
-        """List the states that some classes cannot read."""
+        """List the states, reminders and waiting messages that some classes cannot read."""
         with data_only_stdout():
             report = await entity_queries.check_states(self._connection, classes)
         self._print(report, lambda: entity_views.check_text(report))

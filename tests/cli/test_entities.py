@@ -9,6 +9,7 @@ import pytest
 
 from holon_actors import blocking
 from holon_actors.cli.servers.durable_file import load_durable
+from holon_actors.durable import DurableEngine
 from holon_actors.durable.entities.json_messages import JsonMessage
 
 BANK = """
@@ -132,6 +133,45 @@ def test_a_check_fails_for_code_that_cannot_read_a_state(holon, host, write):
     for file, text in (("changed.py", "'ada', field 'amount'"), ("renamed.py", "type-missing")):
         ended = holon("entities", "check", file, *STORE)
         assert (ended.code, text in ended.out) == (1, True), ended
+
+
+def test_a_check_fails_for_code_that_cannot_read_a_reminder(start_holon, host, write):
+    host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
+    write("tills.py", BANK.replace("    amount: int\n", "    amount: int\n    currency: str\n"))
+
+    process = start_holon("entities", "check", "tills.py", *STORE)  # without the old class
+    out, _ = process.communicate(timeout=60)
+
+    assert process.returncode == 1
+    assert "Account, 1 reminder of class PayIn ('interest' of 'ada'): unreadable" in out
+
+
+def test_waiting_messages_are_dropped_by_the_ids_that_show_prints(holon, bank):
+    async def send():
+        async with DurableEngine("bank.db") as engine:
+            for each in "abc":
+                await engine.ref("Account", "ada").send(each)
+
+    asyncio.run(send())
+    ada = ("Account", "ada", *STORE)
+    a, b, c = (each["id"] for each in data(holon("entities", "show", *ada, "--json"))["messages"])
+
+    assert b in holon("entities", "show", *ada).out
+    assert holon("entities", "drop", *ada).out.startswith(f'dropped message {a}: "a"\n')
+    dropped = data(holon("entities", "drop", *ada, b, c, "--json"))["dropped"]
+    letters = data(holon("dlq", "--json", *STORE))
+    assert [each["value"] for each in letters] == ["a", "b", "c"]
+    assert [each["dead_letter"] for each in dropped] == [each["id"] for each in letters[1:]]
+
+
+def test_a_reminder_is_dropped_by_its_name_once(holon, host):
+    host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
+    words = ("entities", "drop", "Account", "ada", "--reminder", "interest", *STORE)
+
+    assert holon(*words).out.startswith("dropped reminder 'interest': ")
+    again = holon(*words)
+    assert (again.code, "has no reminder with the name 'interest'" in again.err) == (3, True)
+    assert host.ref("Account", "ada").ask(JsonMessage(pay_in(1))) == 6
 
 
 def test_dead_letters_are_listed_replayed_and_dropped(holon, bank):

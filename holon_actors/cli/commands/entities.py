@@ -1,4 +1,4 @@
-"""`holon entities`: inspect and ask the entities of a store."""
+"""`holon entities`: inspect and ask the entities of a store, and drop their messages."""
 
 from __future__ import annotations
 
@@ -27,12 +27,14 @@ VERBS = {
     "show": ("TYPE", "KEY"),
     "history": ("TYPE", "KEY"),
     "ask": ("TYPE", "KEY", "MESSAGE"),
+    "drop": ("TYPE", "KEY", "[ID...]"),
     "check": ("FILE",),
 }
 # The options that only some verbs have.
 _OPTIONS = {
     ("limit", "after"): ("list", "history"),
     ("message_id", "file", "input_format", "max_input", *KEY_OPTIONS): ("ask",),
+    ("reminders",): ("drop",),
 }
 _LISTED = 100
 _ASK_S = 30.0  # longer than a failover
@@ -58,6 +60,13 @@ _ASK_S = 30.0  # longer than a failover
     metavar="FILE",
     help="With `ask`, build the message from the classes of this file, and not on the host.",
 )
+@click.option(
+    "--reminder",
+    "reminders",
+    multiple=True,
+    metavar="NAME",
+    help="With `drop`, drop this reminder, and cancel it if it is periodic. Repeatable.",
+)
 @message_options
 @access_options
 def command(
@@ -72,7 +81,8 @@ def command(
     show TYPE KEY          Show the state, the owner, the reminders and the waiting messages.
     history TYPE KEY       Print the events.
     ask TYPE KEY MESSAGE   Send a message as `holon ask` does, and wait up to 30s for the reply.
-    check FILE             List the states that this code cannot read.
+    drop TYPE KEY [ID...]  Make waiting messages dead letters: by default the failed or first one.
+    check FILE             List the states, reminders and messages that this code cannot read.
     """
     from holon_actors.cli.store_client import client_at  # noqa: PLC0415  # not for --help
     from holon_actors.cli.stored_entities import StoredEntities  # noqa: PLC0415  # as above
@@ -100,8 +110,9 @@ def _check_words(verb: str, rest: list[str]) -> None:
     if verb not in VERBS and (verb or rest):
         raise click.UsageError(f"expected one of {', '.join(VERBS)}, followed by its arguments")
     wanted = VERBS.get(verb, ())
-    if not sum(not each.startswith("[") for each in wanted) <= len(rest) <= len(wanted):
-        hint = ": quote the MESSAGE" if verb == "ask" and len(rest) > len(wanted) else ""
+    is_too_many = len(rest) > len(wanted) and verb != "drop"
+    if is_too_many or len(rest) < sum(not each.startswith("[") for each in wanted):
+        hint = ": quote the MESSAGE" if verb == "ask" and is_too_many else ""
         raise click.UsageError(f"expected {verb} {' '.join(wanted)}{hint}")
     for names, verbs in _OPTIONS.items():
         if verb not in verbs:
@@ -129,6 +140,8 @@ def _action(
             is_given = strongest(click.get_current_context(), "timeout")
             how = access.timeout_s if is_given else _ASK_S, options["message_id"]
             return lambda store: store.ask(rest[0], rest[1], message, *how)
+        case "drop":
+            return lambda store: store.drop(rest[0], rest[1], rest[2:], options["reminders"])
         case "check":
             classes = loaded_entities(rest[0])
             return lambda store: store.check(classes)

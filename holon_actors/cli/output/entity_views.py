@@ -10,6 +10,7 @@ from holon_actors.cli.output.job_views import time_text
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.durable.admin import (
+    Dropped,
     EntityDetails,
     EntityInfo,
     Event,
@@ -20,7 +21,16 @@ from holon_actors.durable.admin import (
 )
 from holon_actors.typed_values.to_json import dump_json
 
-__all__ = ["check_text", "details_data", "details_text", "event_line", "list_text", "types_text"]
+__all__ = [
+    "check_text",
+    "details_data",
+    "details_text",
+    "dropped_data",
+    "dropped_text",
+    "event_line",
+    "list_text",
+    "types_text",
+]
 
 _MESSAGE_SHOWN = 200  # characters
 _PROBLEMS_SHOWN = 100
@@ -104,6 +114,7 @@ def details_text(entity: EntityDetails, width: int | None) -> str:
     ]
     messages = [
         {
+            "id": each.id,
             "waiting message": shortened(dump_json(each.message.json), _MESSAGE_SHOWN),
             "sent": time_text(each.sent_at),
             "sender": each.sender and f"{each.sender.type} {each.sender.key!r}",
@@ -111,7 +122,26 @@ def details_text(entity: EntityDetails, width: int | None) -> str:
         for each in entity.messages
     ]
     lines.append(table_text(reminders, of="reminders", width=width))
-    return "\n".join([*lines, table_text(messages, width=width)] if messages else lines)
+    if messages:
+        lines.append(table_text(messages, width=width, whole=["id"]))
+    return "\n".join(lines)
+
+
+def dropped_data(dropped: Sequence[Dropped]) -> dict[str, Any]:
+    """Return dropped messages in the form that `holon entities ask` takes."""
+    return {"dropped": [_fields_of(each) | {"message": each.message.json} for each in dropped]}
+
+
+def dropped_text(dropped: Sequence[Dropped]) -> str:
+    """Return what was dropped, with the ids of the dead letters."""
+    lines = []
+    for each in dropped:
+        name = each.id if each.kind == "message" else repr(each.id)
+        message = shortened(dump_json(each.message.json), _MESSAGE_SHOWN)
+        lines += [f"dropped {each.kind} {name}: {message}", f"  dead letter: {each.dead_letter}"]
+        if each.next_due is not None:
+            lines.append(f"  next due: {time_text(each.next_due)}")
+    return "\n".join(map(visible, lines))
 
 
 def event_line(event: Event) -> str:
@@ -122,7 +152,7 @@ def event_line(event: Event) -> str:
 
 def check_text(report: StateReport) -> str:
     """Return a line for each problem, and a summary."""
-    problems = sorted(report.problems, key=lambda each: each.key is not None)
+    problems = sorted(report.problems, key=lambda each: (each.key is not None, each.id is None))
     lines = [visible(_problem_text(each)) for each in problems[:_PROBLEMS_SHOWN]]
     if len(problems) > _PROBLEMS_SHOWN:
         lines.append(f"({len(problems) - _PROBLEMS_SHOWN} more: --json shows all)")
@@ -134,5 +164,11 @@ def check_text(report: StateReport) -> str:
 def _problem_text(problem: StateProblem) -> str:
     if problem.key is None:
         return f"{problem.type} ({problem.count} stored): {problem.reason}: {problem.detail}"
+    if problem.id is not None:
+        kind = problem.reason.removeprefix("unreadable-")
+        counted = f"{problem.count} {kind}{'' if problem.count == 1 else 's'}"
+        of_class = "" if problem.message_type is None else f" of class {problem.message_type}"
+        first = f"{'' if problem.count == 1 else 'first: '}{problem.id!r} of {problem.key!r}"
+        return f"{problem.type}, {counted}{of_class} ({first}): unreadable: {problem.detail}"
     field = "" if problem.field is None else f", field {problem.field!r}"
     return f"{problem.type} {problem.key!r}{field}: {problem.reason}: {problem.detail}"

@@ -26,12 +26,17 @@ ROUNDED_FROM = 1e-3
 
 
 def table_text(
-    rows: Sequence[Row], *, of: str = "rows", title: str | None = None, width: int | None = None
+    rows: Sequence[Row],
+    *,
+    of: str = "rows",
+    title: str | None = None,
+    width: int | None = None,
+    whole: Sequence[str] = (),
 ) -> str:
     """Return `rows` as a text table. The columns are the keys, in the order of appearance.
 
     `of` names the rows, such as "actors", for the text that there are none. `width` is the longest
-    line in cells; without it nothing is cut off.
+    line in cells; without it nothing is cut off. The columns named in `whole` are cut off last.
     """
     if not rows:
         return f"(no {of})"
@@ -39,7 +44,9 @@ def table_text(
     table = Table(box=SIMPLE, title=title, title_justify="left", title_style="", pad_edge=False)
     for name in names:
         right = all(_is_number(row.get(name)) for row in rows)
-        table.add_column(Text(visible(name)), justify="right" if right else "left")
+        table.add_column(
+            Text(visible(name)), justify="right" if right else "left", no_wrap=name in whole
+        )
     for row in rows:
         table.add_row(*(Text(_cell(row.get(name))) for name in names))
 
