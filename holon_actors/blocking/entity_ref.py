@@ -11,7 +11,13 @@ from typing import Any, TypeVar, overload
 from holon_actors import durable
 from holon_actors.actors import ActorSystem, Request
 from holon_actors.blocking._loop import BlockedLoop, Loop, client_loop
-from holon_actors.durable import ASK_TIMEOUT_S, client_system, refs_in, shared_system
+from holon_actors.durable import (
+    ASK_TIMEOUT_S,
+    client_system,
+    refs_in,
+    shared_system,
+    start_send_of_task,
+)
 from holon_actors.errors import ConfigError
 from holon_actors.flows import active_probe
 from holon_actors.flows.durations import Duration
@@ -45,7 +51,7 @@ class EntityRef(durable.EntityRef):
         """
         require("of(ref)", ref, isinstance(ref, durable.EntityRef), "a reference to an entity")
         made = cls(ref.type, ref.key)
-        vars(made)["_bound"] = ref._engine
+        vars(made).update(_bound=ref._engine, _class_version=ref._version)
         return made
 
     def _run(self, call: Callable[[], Coroutine[Any, Any, R]]) -> R:
@@ -90,7 +96,8 @@ class EntityRef(durable.EntityRef):
 
     def send(self, message: object, id: str | None = None) -> None:  # type: ignore[override]  # noqa: A002
         """Store a message for the entity, and return once it is durable."""
-        self._run(lambda: durable.EntityRef.send(self, message, id))
+        sent = start_send_of_task(self._name)  # in this thread, whose later asks come after it
+        self._run(lambda: self._send(message, id, sent))
 
     def history(self, after: int = 0) -> Iterator[tuple[int, Any]]:  # type: ignore[override]
         """Yield the number and the value of each event, from the one behind `after` to the

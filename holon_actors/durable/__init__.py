@@ -22,7 +22,8 @@ from holon_actors.durable.entities import ASK_TIMEOUT_S as ASK_TIMEOUT_S
 from holon_actors.durable.entities import Entity, EntityRef, JobUpdate
 from holon_actors.durable.entities import client_system as client_system
 from holon_actors.durable.entities import refs_in as refs_in
-from holon_actors.durable.errors import JobPaused, StateUnreadable, StoreUnavailable
+from holon_actors.durable.entities import start_send_of_task as start_send_of_task
+from holon_actors.durable.errors import JobPaused, PoisonMessage, StateUnreadable, StoreUnavailable
 from holon_actors.durable.schedules import Schedule
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows.errors import FlowTimeout
@@ -52,6 +53,7 @@ __all__ = [
     "MailboxFull",
     "NodeUnreachable",
     "OutcomeUnknown",
+    "PoisonMessage",
     "Schedule",
     "ScheduleInfo",
     "StateUnreadable",

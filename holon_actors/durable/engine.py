@@ -145,7 +145,7 @@ class DurableEngine(JobClient):
             return bound_ref(entity, key, self)
         cls: Any = entity
         allow_classes_of(cls)
-        return bound_ref(entity._entity_name, key, self)
+        return bound_ref(entity._entity_name, key, self, entity._entity_version)
 
     def _result_of(self, data: bytes) -> Any:
         return load_with_refs(data, self)

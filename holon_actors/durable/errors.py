@@ -7,7 +7,7 @@ from holon_actors.jobs import JobError
 from holon_actors.serving import errors as serving_errors
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["JobPaused", "StateUnreadable", "StoreUnavailable"]
+__all__ = ["JobPaused", "PoisonMessage", "StateUnreadable", "StoreUnavailable"]
 
 
 @wire_named("holon.JobPaused")
@@ -40,6 +40,24 @@ class StoreUnavailable(serving_errors.StoreUnavailable):
         self.store = store
         self.reason = reason
         self.retry_after = 1.0
+
+
+@wire_named("holon.PoisonMessage")
+class PoisonMessage(HolonError, RuntimeError):
+    """The hosts of an entity kept crashing while they handled one message. It was not applied, and
+    is a dead letter.
+
+    Attributes: `type` and `key` (of the entity), and `crashes`.
+    """
+
+    def __init__(self, entity_type: str, key: str, kind: str, crashes: int) -> None:
+        super().__init__(
+            f"this {kind} of entity {entity_type} {key!r} was in flight during {crashes} crashes of"
+            " its hosts: check whether its handler runs out of memory, exits its process or blocks"
+        )
+        self.type = entity_type
+        self.key = key
+        self.crashes = crashes
 
 
 @wire_named("holon.StateUnreadable")

@@ -10,7 +10,7 @@ import pytest
 from holon_actors import AskDeadlock, AskTimeout, ConfigError, NotInHandler, flow
 from holon_actors.durable import DurableEngine, Entity, EntityRef
 from holon_actors.durable.entities import sends
-from holon_actors.durable.entities.activation import Activation
+from holon_actors.durable.entities.asks import Asks
 from holon_actors.durable.entities.messages import MOVED
 from holon_actors.storage.store import StoreFailure
 from tests.durable.bank import Account, Balance, Deposit, action, log_of
@@ -84,9 +84,9 @@ async def test_an_attempt_that_arrives_after_its_ask_has_expired_is_dropped(worl
     class Lasting(Account, idle_timeout="1h"):
         pass
 
-    engine, attempts, ask = await host_of(world, Lasting), [], Activation.ask
+    engine, attempts, ask = await host_of(world, Lasting), [], Asks.add
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Activation, "ask", lambda self, a: attempts.append(a) or ask(self, a))
+        patch.setattr(Asks, "add", lambda self, a: attempts.append(a) or ask(self, a))
         assert await engine.ref(Lasting, "ada").ask(Deposit(1), timeout=1) == 1
     await asyncio.sleep(65)
     assert await engine._entities.host.take(replace(attempts[0], attempt=1)) == MOVED

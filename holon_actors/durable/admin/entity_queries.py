@@ -18,6 +18,7 @@ from holon_actors.durable.admin.message_checks import INBOXES, Unreadable, find_
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.entities import Entity, EntityType, HostInfo, Hosts, plain_state, types_of
+from holon_actors.durable.entities.histories import read_events
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import (
     EMPTY_HEADS,
@@ -324,10 +325,9 @@ async def read_history(
     connection: StoreConnection, entity_type: str, key: str, after: int = 0, limit: int = 100
 ) -> list[Event]:
     """Return at most `limit` events, from the one behind `after`."""
-    prefix = Name(entity_type, key).history
-    page = Range(prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), limit)
-    (rows,) = (await _read(connection, [page])).rows
-    return [Event(int.from_bytes(row.key[len(prefix) :]), *plain_of(row.value)) for row in rows]
+    async with connection.time_limit():
+        rows, _ = await read_events(connection, Name(entity_type, key), after, limit)
+    return [Event(int.from_bytes(row.key[-8:]), *plain_of(row.value)) for row in rows]
 
 
 # --- new code ---
@@ -369,9 +369,9 @@ async def _check_type(connection: StoreConnection, kind: EntityType) -> StateRep
         checked += len(found)
         problems += filter(None, found)
         page = page._replace(start=rows[-1].key + b"\x00")
-    reminders, groups = await find_unreadable(connection, kind.name, "reminder")
+    reminders, groups = await find_unreadable(connection, kind.name, kind.cls, "reminder")
     problems += [await _group_problem(connection, kind, "reminder", each) for each in groups]
-    messages, groups = await find_unreadable(connection, kind.name, "message")
+    messages, groups = await find_unreadable(connection, kind.name, kind.cls, "message")
     problems += [await _group_problem(connection, kind, "message", each) for each in groups]
     return StateReport(checked, problems, reminders, messages)
 

@@ -40,7 +40,7 @@ class Unreadable:
 
 
 async def find_unreadable(
-    connection: StoreConnection, entity_type: str, kind: Kind
+    connection: StoreConnection, entity_type: str, entity_class: type, kind: Kind
 ) -> tuple[int, list[Unreadable]]:
     """Load all messages or reminders of a type as a turn would. Returns their number, and those
     that fail.
@@ -53,7 +53,7 @@ async def find_unreadable(
         checked += 1
         reminder = Reminder.of(row.value) if kind == "reminder" else None
         stored = Stored.of(row.value) if reminder is None else Stored(reminder.data, reminder.due)
-        if (error := _error_of(stored)) is None:
+        if (error := _error_of(stored, entity_class)) is None:
             continue
         message_type = plain_message(stored).type
         if (message_type, error) not in groups and error_counts[message_type] >= _ERRORS_MAX:
@@ -68,9 +68,9 @@ async def find_unreadable(
     return checked, list(groups.values())
 
 
-def _error_of(stored: Stored) -> str | None:
+def _error_of(stored: Stored, entity_class: type) -> str | None:
     try:
-        message_of(stored)
+        message_of(stored, entity_class)
     except Exception as error:  # noqa: BLE001  # loading runs the user's constructors
         return str(error) or repr(error)
     return None

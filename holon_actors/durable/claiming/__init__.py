@@ -1,6 +1,11 @@
 """Decides which jobs an engine owns: its lease, takeovers, timers, the next jobs, and limits."""
 
 from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.crashed_code import (
+    CRASHES_TO_ISOLATE,
+    POISON_BLAMES,
+    CrashedCode,
+)
 from holon_actors.durable.claiming.held_jobs import HeldJobs
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits
@@ -15,9 +20,12 @@ from holon_actors.durable.claiming.timers import Timers
 from holon_actors.durable.claiming.unknown_children import UnknownChildren
 
 __all__ = [
+    "CRASHES_TO_ISOLATE",
     "PATIENCE_S",
+    "POISON_BLAMES",
     "Capacity",
     "Claim",
+    "CrashedCode",
     "HeldJobs",
     "Leases",
     "Limits",

@@ -13,6 +13,7 @@ from holon_actors.durable.entities.refs import (
     refs_in,
 )
 from holon_actors.durable.entities.router import client_system
+from holon_actors.durable.entities.sends import start_send_of_task
 from holon_actors.durable.entities.states import EntityType, allow_classes_of, plain_state
 
 __all__ = [
@@ -32,5 +33,6 @@ __all__ = [
     "load_with_refs",
     "plain_state",
     "refs_in",
+    "start_send_of_task",
     "types_of",
 ]

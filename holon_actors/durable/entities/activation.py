@@ -8,63 +8,37 @@ continues with the next message while a commit is in flight.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Awaitable
-from dataclasses import dataclass
-from functools import partial
-from typing import TYPE_CHECKING, Any
+import logging
+from collections.abc import Awaitable, Callable
+from contextvars import copy_context
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from holon_actors.actors import Actor, ActorRef, MailboxFull
+from holon_transports.errors import CodecError
+
+from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.kernel.message import DeadLetterSuppression
+from holon_actors.durable.codec import dump_error, error_text
+from holon_actors.durable.entities.asks import Asks, Turn
 from holon_actors.durable.entities.commits import Commits
-from holon_actors.durable.entities.inbox import CheckInbox, Inbox
-from holon_actors.durable.entities.json_messages import load_ask
-from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
+from holon_actors.durable.entities.crash_guard import CrashGuard
+from holon_actors.durable.entities.inbox import PAGE, CheckInbox, Inbox
+from holon_actors.durable.entities.messages import MOVED
+from holon_actors.durable.entities.placement import Wanted
+from holon_actors.durable.entities.sends import OwnSends, Sent
 from holon_actors.durable.entities.states import EntityType, Loaded
-from holon_actors.durable.entities.turns import Handled, Outcome, Turns
+from holon_actors.durable.entities.turns import Handled, Turns
+from holon_actors.durable.entities.used_ids import UsedIds
 from holon_actors.durable.entities.write_buffer import WriteBuffer
-from holon_actors.durable.rows import UsedId, id_rows, keys
-from holon_actors.serving.errors import KeyReused
-from holon_actors.storage.store import Snapshot
+from holon_actors.durable.rows import DeadLetter, Name, Stored, UsedId, id_rows
 
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost
 
-__all__ = ["Activation", "EntityActor", "reused"]
+__all__ = ["Activation", "EntityActor"]
 
-ASKS_MAX = 10_000
-_RETRIES_REMEMBERED = 10_000
+T = TypeVar("T")
 
-
-def reused(message_id: str, use: str = "another message") -> KeyReused:
-    """Return the error for an id that belongs to another message."""
-    error = KeyReused(message_id)
-    error.args = (f"the id {message_id!r} was used for {use}",)
-    return error
-
-
-def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
-    """Return the reply to an ask whose id has been used."""
-    if used.digest != ask.digest:
-        return failed(reused(ask.id or ""))
-    if used.reply is None:
-        return failed(reused(ask.id or "", "a send, which has no reply"))
-    return Reply("ok", used.reply)
-
-
-@dataclass(slots=True, eq=False)
-class Turn(DeadLetterSuppression):
-    """An ask in the mailbox."""
-
-    ask: AskEntity
-    number: int
-    deadline: float | None  # by the local clock
-    waiting: list[asyncio.Future[Reply]]
-    id_key: bytes | None  # the row that shows whether it was applied before, if it may have been
-    lookup: asyncio.Future[Snapshot] | None
-
-    def __repr__(self) -> str:
-        return f"Turn({self.ask.type}, {self.ask.key!r})"
+_log = logging.getLogger("holon_actors.durable")
 
 
 class Passivate(DeadLetterSuppression):
@@ -84,24 +58,27 @@ class Activation:
         self.number = buffer.head.activation
         self.commits = Commits(host, buffer, self.drop)
         self.turns = Turns(host, kind, self.name, loaded, self.commits.durable)
+        self.asks = Asks(self)
+        self.held_asks = self.asks.held
         self.inbox = Inbox(self)
+        self.used_ids = UsedIds(self.commits, lambda: self.asks.last_admitted)
+        self.crash_guard = CrashGuard(
+            host, buffer, self.commits, 1 if self.turns.is_async else PAGE
+        )
+        self.sends = OwnSends({}, Sent(buffer.head.sent_at))
         self.actor: ActorRef[Any] | None = None
         self.used_at = host.connection.local_time()
         self.is_closing = False
         self.closed: asyncio.Future[None] = host.connection.loop.create_future()
-        self._asks: dict[bytes, Turn] = {}  # without a reply yet, by token
-        self._ask_count = 0
-        self._follow_inbox = 0  # the asks up to this number came before the last check of the inbox
-        self._retried: dict[bytes, int] = {}  # the last attempt of asks that had several
-        # The ids of turns that a lookup may have missed: each until its write is committed and the
-        # asks that had arrived by then are handled.
-        self._ids: dict[bytes, UsedId] = {}
-        self._committed_ids: deque[tuple[int, bytes]] = deque()
+        self._wanted: Wanted | None = None  # of the next owner, as this one lacks the code
+        self._is_released = False
+        self._awaited: object = None  # the user's code that is in flight
+        self._awaited_at_poll: object = None
 
     @property
     def has_asks(self) -> bool:
         """True while an ask waits for its reply."""
-        return bool(self._asks)
+        return bool(self.asks.by_token)
 
     @property
     def is_busy(self) -> bool:
@@ -111,70 +88,34 @@ class Activation:
     @property
     def is_used(self) -> bool:
         """False until an ask, a stored message or a reminder has come."""
-        return self._ask_count > 0 or self.inbox.is_busy or self.turns.is_started
+        return self.asks.last_admitted > 0 or self.inbox.is_busy or self.turns.is_started
 
     def tell(self, message: object) -> None:
         """Put a message into the mailbox."""
         assert self.actor is not None
         self.actor.tell(message)
 
-    # --- asks ---
+    # --- the order of asks and stored messages ---
 
-    def ask(self, ask: AskEntity) -> asyncio.Future[Reply]:
-        """Take an attempt of an ask."""
-        future: asyncio.Future[Reply] = self.host.connection.loop.create_future()
-        if (known := self._asks.get(ask.token)) is not None:
-            known.waiting.append(future)
-        elif self.is_closing or ask.attempt < self._retried.get(ask.token, 0):
-            future.set_result(MOVED)
-            return future
-        elif len(self._asks) >= ASKS_MAX:
-            future.set_result(failed(MailboxFull(self.name, ASKS_MAX)))
-        else:
-            self._enqueue(ask, future)
-        if ask.attempt > self._retried.get(ask.token, 0):
-            self._retried[ask.token] = ask.attempt
-            if len(self._retried) > _RETRIES_REMEMBERED:
-                del self._retried[next(iter(self._retried))]
-        return future
+    def check_backlog_first(self) -> None:
+        """Have the messages that were stored before the activation handled before asks."""
+        self.asks.holds_all = True
+        self.inbox.check_soon()
 
-    def _enqueue(self, ask: AskEntity, future: asyncio.Future[Reply]) -> None:
-        self.used_at = now = self.host.touch(self)
-        id_key = self.name.id_key(ask.id) if ask.id is not None else None
-        id_key = id_key or (ask.token if ask.attempt else None)
-        lookup = None if id_key is None else self.host.reads.read(keys.only(id_key))
-        self._ask_count += 1
-        deadline = None if ask.timeout_s is None else now + ask.timeout_s
-        turn = self._asks[ask.token] = Turn(
-            ask, self._ask_count, deadline, [future], id_key, lookup
-        )
-        self.tell(turn)
+    def admit_held_asks(self, read_at: float, next_at: float, *, has_more: bool) -> None:
+        """Let asks continue after a page of the inbox. See `HeldAsks.take_ready`."""
+        asks = self.asks
+        now = self.host.connection.local_time()
+        asks.holds_all &= has_more
+        for turn in asks.held.take_ready(read_at, next_at, now, has_more=has_more):
+            asks.admit(turn)
 
-    def take(self, turn: Turn) -> Awaitable[None] | None:
-        """Handle an ask, without a task if nothing has to be waited for."""
-        turns = self.turns
-        is_ready = turn.lookup is None or turn.lookup.done()
-        is_ready = is_ready and not self.host.time_slice.is_over()
-        if turns.is_async or not turns.is_started or self._needs_inbox(turn) or not is_ready:
-            return self._take_later(turn)
-        return self._handle(turn)
+    def note_send(self, to: Name, sent_at: float) -> None:
+        """Have the later asks of this entity come after a message that it has sent."""
+        self.sends, sent = self.sends.with_send(to)
+        sent.note(sent_at)
 
-    def _needs_inbox(self, turn: Turn) -> bool:
-        return turn.ask.after_sends and turn.number > self._follow_inbox
-
-    async def _take_later(self, turn: Turn) -> None:
-        if turn.lookup is not None:
-            await turn.lookup
-        if self._needs_inbox(turn):
-            self._follow_inbox = self._ask_count
-            await self.inbox.handle_all()
-        if not await self.ready_for_turn():
-            return
-        needs_start = not self.turns.is_started and self._earlier_use(turn) is None
-        if needs_start and (error := await self.turns.start()) is not None:
-            self._reply(turn, failed(error))
-        elif (rest := self._handle(turn)) is not None:
-            await rest
+    # --- turns ---
 
     async def ready_for_turn(self) -> bool:
         """Wait until the next turn may start. Returns False if the entity is lost."""
@@ -183,82 +124,25 @@ class Activation:
         await self.host.time_slice.wait()
         return not self.commits.is_fenced
 
-    def _handle(self, turn: Turn) -> Awaitable[None] | None:
-        ask = turn.ask
-        if self.commits.is_fenced or self._is_abandoned(turn):
-            self._send_reply(turn, MOVED, is_owner=False)
-            return None
-        if (used := self._earlier_use(turn)) is not None:
-            self._reply(turn, _first_reply(ask, used))
-            return None
-        outcome = self.turns.handle(
-            partial(load_ask, ask.data, self.kind.cls), ask.sender, has_caller=True
-        )
-        if isinstance(outcome, Outcome):
-            self._conclude(turn, outcome)
-            return None
-        return self._conclude_later(turn, outcome)
+    async def start(self) -> Exception | None:
+        """See `Turns.start`."""
+        return await self.finish(self.turns.start())
 
-    def _is_abandoned(self, turn: Turn) -> bool:
-        """Return whether the caller has stopped waiting."""
-        if turn.waiting[-1].done() and all(each.done() for each in turn.waiting):
-            return True
-        if turn.deadline is None:
-            return False
-        # An attempt may be delayed until the row of an earlier one has expired.
-        if turn.lookup is not None and turn.lookup.result().now >= keys.time_of(turn.ask.token[1:]):
-            return True
-        return turn.deadline <= self.host.connection.local_time()
+    async def finish(self, code: Awaitable[T]) -> T:
+        """Wait for a handler or a hook. It is cancelled if the entity is lost."""
+        self._awaited = code
+        try:
+            return await code
+        finally:
+            self._awaited = self._awaited_at_poll = None
 
-    def _earlier_use(self, turn: Turn) -> UsedId | None:
-        while self._committed_ids and self._committed_ids[0][0] < turn.number:
-            self._ids.pop(self._committed_ids.popleft()[1], None)
-        if turn.id_key is None or turn.lookup is None:
-            return None
-        rows = turn.lookup.result().rows[0]
-        return UsedId.of(rows[0].value) if rows else self._ids.get(turn.id_key)
-
-    async def _conclude_later(self, turn: Turn, outcome: Awaitable[Outcome]) -> None:
-        self._conclude(turn, await outcome)
-
-    def _conclude(self, turn: Turn, outcome: Outcome) -> None:
-        ask = turn.ask
-        host = self.host
-        if isinstance(outcome, Exception):
-            host.counts[self.name.type, "failed"] += 1
-            self._reply(turn, failed(outcome))
-            return
-        used = UsedId(ask.digest, outcome.reply, ask.job)
-        is_changed = self.apply(outcome)
-        if ask.id is not None and turn.id_key is not None:
-            for row in id_rows(turn.id_key, used, host.connection.in_seconds(host.retention_s)):
-                self.buffer.put(*row)
-            self._ids[turn.id_key] = used
-            self.commits.after_commit(partial(self._id_committed, turn.id_key))
-        elif is_changed:
-            self.buffer.put(ask.token, used.packed())
-        reply = Reply("ok", outcome.reply)
-        if outcome.effects.jobs:
-            self.commits.after_commit(partial(self._start_jobs, turn, reply, self.buffer.submitted))
-        else:
-            self._reply(turn, reply)
-
-    def _start_jobs(self, turn: Turn, reply: Reply, outbox: list[bytes], is_owner: bool) -> None:
-        """Reply once the jobs of a turn exist, as the caller may use their ids at once."""
-
-        async def start() -> None:
-            try:
-                await self.host.poller.start_jobs(outbox)
-            finally:
-                self._send_reply(turn, reply, is_owner=True)
-
-        if is_owner:
-            self.host.tasks.spawn(start())
-        else:
-            self._send_reply(turn, MOVED, is_owner=False)
-
-    def _id_committed(self, key: bytes, is_owner: bool) -> None:
-        self._committed_ids.append((self._ask_count, key))
+    def note_poll(self) -> None:
+        """Check the ownership if one turn has lasted since the last poll. Its message may have
+        been dropped.
+        """
+        if self._awaited is not None and self._awaited is self._awaited_at_poll:
+            self.commits.after_commit(lambda is_owner: None)
+        self._awaited_at_poll = self._awaited
 
     def apply(self, handled: Handled) -> bool:
         """Put the changes of a turn into the write buffer. Returns whether there are any."""
@@ -272,34 +156,107 @@ class Activation:
             buffer.set_state(self.turns.state, self.kind.version)
         if effects:
             buffer.apply(effects, connection.now(), connection.due_in(0))
+            for to in dict.fromkeys(each.to for each in effects.messages):
+                self.note_send(to, buffer.head.sent_at)
         return True
 
-    def _reply(self, turn: Turn, reply: Reply) -> None:
-        self.commits.after_commit(lambda is_owner: self._send_reply(turn, reply, is_owner=is_owner))
+    def use_id(self, key: bytes, used: UsedId, at_least_until: float = 0.0) -> None:
+        """Remember an id for the retention of this host."""
+        expires_at = max(self.host.connection.in_seconds(self.host.retention_s), at_least_until)
+        for row in id_rows(key, used, expires_at):
+            self.buffer.put(*row)
+        self.used_ids.add(key, used)
 
-    def _send_reply(self, turn: Turn, reply: Reply, *, is_owner: bool) -> None:
-        self._asks.pop(turn.ask.token, None)
-        for future in turn.waiting:
-            if not future.done():
-                future.set_result(reply if is_owner else MOVED)
+    def add_dead_letter(self, kind: str, stored: Stored, error: Exception, attempts: int) -> None:
+        """Store a "message", a "reminder" or an "ask" as a dead letter."""
+        data = dump_error(error)
+        now = self.host.connection.now()
+        letter = DeadLetter(*self.name, kind, stored.packed(), data, attempts, now)
+        self.buffer.add_dead_letter(letter)
+        self.host.dead_letters[self.name.type] += 1
+        what = "an ask" if kind == "ask" else f"a stored {kind}"
+        _log.error("%s: %s is now a dead letter: %r", self.name, what, error_text(data))
+
+    # --- messages for other code ---
+
+    async def moves_to_version(self, version: int) -> bool:
+        """Pass the entity on if a message is from a later version of its class, which another host
+        has. Returns whether it does.
+        """
+        if version <= self.kind.version or self._wanted is not None:
+            return self._wanted is not None
+        return await self._move_to(Wanted.of(self.buffer.head)._replace(version=version))
+
+    def is_unreadable(self, load: Callable[[], object], error: Exception) -> bool:
+        """Return whether a turn has failed because its message cannot be decoded."""
+        if isinstance(error, CodecError):
+            try:
+                copy_context().run(load)
+            except CodecError:
+                return True
+        return False
+
+    async def moves_to_other_code(self, load: Callable[[], object], error: Exception) -> bool:
+        """Pass the entity on if a message cannot be decoded, and a host with other message classes
+        has not tried it yet. Returns whether it does.
+        """
+        if not self.is_unreadable(load, error):
+            return False
+        wanted = Wanted.of(self.buffer.head)
+        return await self._move_to(wanted._replace(avoided=[*wanted.avoided, self.host.code]))
+
+    async def _move_to(self, wanted: Wanted) -> bool:
+        hosts = await self.host.read_hosts()
+        if not any(map(wanted.accepts(self.name.type), hosts.able(self.buffer.head))):
+            return False
+        self._wanted = wanted
+        self.passivate()
+        return True
 
     # --- passivation ---
 
     def passivate(self) -> None:
-        """Release the entity after the turns that wait now."""
+        """Release the entity after the asks that wait now, unless they must move."""
         if not self.is_closing:
             self.is_closing = True
             self.tell(Passivate())
 
+    def must_move(self, turn: Turn) -> bool:
+        """Return whether an ask is left to the next owner."""
+        if self._wanted is not None:
+            return True
+        return self.host.is_leaving(self.buffer.head, is_for_turn=turn.is_for_turn)
+
+    @property
+    def takes_stored_messages(self) -> bool:
+        """False once the entity is being released, unless an ask waits for them."""
+        return not self.is_closing or bool(self.held_asks)
+
+    def leave_inbox(self) -> bool:
+        """Move the held asks that must. Returns whether stored messages are left to the next owner
+        too.
+        """
+        if not self.is_closing:
+            return False
+        for turn in self.held_asks.take(self.must_move):
+            self.asks.send_reply(turn, MOVED)
+        return self._wanted is not None or (self.host.is_draining and not self.held_asks)
+
     async def release(self) -> None:
         """Call `stopped`, and release the entity."""
+        asks = self.asks
+        if (not self.leave_inbox() and asks.held) or asks.last_taken < asks.last_admitted:
+            self.tell(Passivate())
+            return
         replied: asyncio.Future[bool] = self.host.connection.loop.create_future()
-        if self._asks:
+        if self.has_asks:
             self.commits.after_commit(replied.set_result)
             await asyncio.shield(replied)
         if await self.commits.durable():
             await self.turns.stop()
-            self.buffer.own(None)
+            self.crash_guard.note_release()
+            self.buffer.release(self._wanted and [*self._wanted])
+            self._is_released = True
             await self.commits.durable()
         self.drop()
 
@@ -311,10 +268,17 @@ class Activation:
         self.closed.set_result(None)
         self.host.forget(self)
         self.commits.fence()
-        for turn in tuple(self._asks.values()):
-            self._send_reply(turn, MOVED, is_owner=False)
-        if self.actor is not None:
+        self.held_asks.take(lambda turn: True)
+        for turn in tuple(self.asks.by_token.values()):
+            self.asks.send_reply(turn, MOVED)
+        if self.actor is None:
+            return
+        if self._awaited is None:
             self.actor.stop()
+        else:
+            self.actor.kill()
+        if not self._is_released:
+            self.host.stop_lost(self)
 
 
 class EntityActor(Actor):
@@ -327,7 +291,7 @@ class EntityActor(Actor):
         """Handle an ask, the stored messages that are due, or the passivation."""
         activation = self._activation
         if type(message) is Turn:
-            return activation.take(message)
+            return activation.asks.take(message)
         if isinstance(message, CheckInbox):
             return activation.inbox.handle_some()
         if isinstance(message, Passivate):

@@ -19,7 +19,15 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["Effects", "NewReminder", "current_turn"]
+__all__ = ["Effects", "NewMessage", "NewReminder", "asking_entity", "current_turn"]
+
+
+class NewMessage(NamedTuple):
+    """A message, and the version that the recipient's class has in this process."""
+
+    to: Name
+    data: bytes
+    version: int
 
 
 class NewReminder(NamedTuple):
@@ -51,7 +59,7 @@ class Effects:
     ) -> None:
         self.entity = entity
         self.is_open = True  # the handler has not returned
-        self.messages: list[tuple[Name, bytes]] = []
+        self.messages: list[NewMessage] = []
         self.reminders: dict[str, NewReminder | None] = {}  # None cancels one
         self.jobs: list[NewJob] = []
         self.events: list[bytes] = []
@@ -62,9 +70,9 @@ class Effects:
     def __bool__(self) -> bool:
         return bool(self.messages or self.reminders or self.jobs or self.events or self.is_deleted)
 
-    def send(self, to: Name, message: object) -> None:
+    def send(self, to: Name, message: object, version: int) -> None:
         """See `Entity.send`."""
-        self.messages.append((to, values.dump(message)))
+        self.messages.append(NewMessage(to, values.dump(message), version))
 
     def emit(self, event: object) -> None:
         """See `Entity.emit`."""
@@ -105,3 +113,9 @@ class Effects:
 
 
 current_turn: ContextVar[Effects | None] = ContextVar("holon_entity_turn", default=None)
+
+
+def asking_entity() -> Name | None:
+    """Return the entity whose handler or hook is running in this context."""
+    turn = current_turn.get()
+    return turn.entity if turn is not None and turn.is_open else None

@@ -43,7 +43,9 @@ class Entities:
     def _router_of(self, jobs: JobStore) -> Router:
         found = self._routers.get(jobs)
         if found is None:
-            found = self._routers[jobs] = Router(self._engine, jobs.connection, self._sends)
+            found = self._routers[jobs] = Router(
+                self._engine, jobs.connection, self._sends, self.types
+            )
         return found
 
     async def start(self, runner: JobRunner, jobs: JobStore, system: ActorSystem) -> None:
@@ -57,6 +59,7 @@ class Entities:
                 tasks=runner.tasks,
                 time_slice=runner.time_slice,
                 leases=runner.leases,
+                crashed_code=runner.crashed_code,
                 resources=runner.engine._workload.resources,
                 name_of_flow=runner.registry.name_of,
                 create_job=runner.create,

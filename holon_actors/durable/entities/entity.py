@@ -79,7 +79,9 @@ class Entity(Generic[S]):
         """
         engine = current_engine.get()
         ref: EntityRef = (
-            bound_ref(cls._entity_name, key, None) if engine is None else engine.ref(cls, key)
+            bound_ref(cls._entity_name, key, None, cls._entity_version)
+            if engine is None
+            else engine.ref(cls, key)
         )
         return ref
 
@@ -100,8 +102,8 @@ class Entity(Generic[S]):
         """
 
     def stopped(self) -> Any:
-        """Called when the entity is passivated, but not after a crash or a failed turn. May be
-        `async`. It cannot change the state.
+        """Called when the entity is passivated or deleted, and after a failed turn, but not after
+        a crash. May be `async`. It cannot change the state.
         """
 
     @classmethod
@@ -118,7 +120,7 @@ class Entity(Generic[S]):
         require("send(ref)", ref, isinstance(ref, EntityRef), "a reference to an entity")
         check_id("send(ref.type)", ref.type)
         check_id("send(ref.key)", ref.key)
-        self._turn("send").send(ref._name, message)
+        self._turn("send").send(ref._name, message, ref._version)
 
     def remind(
         self,

@@ -9,11 +9,12 @@ import re
 from collections import Counter, OrderedDict, deque
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
 from holon_actors.actors.kernel.reply import DeferredReply
-from holon_actors.durable.claiming import Leases
+from holon_actors.durable.claiming import CrashedCode, Leases
 from holon_actors.durable.connection import (
     POLL_S,
     BackgroundTasks,
@@ -24,7 +25,9 @@ from holon_actors.durable.connection import (
 )
 from holon_actors.durable.entities import placement
 from holon_actors.durable.entities.activation import Activation, EntityActor
+from holon_actors.durable.entities.crash_guard import count_activation
 from holon_actors.durable.entities.entity import Entity
+from holon_actors.durable.entities.expiry import delete_expired
 from holon_actors.durable.entities.messages import (
     MOVED,
     Activate,
@@ -32,15 +35,16 @@ from holon_actors.durable.entities.messages import (
     Escaped,
     Reply,
     failed,
+    message_classes_digest,
 )
-from holon_actors.durable.entities.placement import Hosts
+from holon_actors.durable.entities.placement import Hosts, Wanted
 from holon_actors.durable.entities.polling import EntityPoller
 from holon_actors.durable.entities.refs import EntityEngine
 from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.host import TimeSlice
-from holon_actors.durable.rows import EntityHead, Name, Reminder, keys
+from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.storage.store import ABSENT
@@ -52,6 +56,7 @@ _HANDOVERS = 10  # in a tick, so at most 50 in any second
 _EXAMINED = 1_000  # activations in a tick
 _UNREADABLE_REMEMBERED = 10_000
 _DRAIN_ROUNDS = 8  # in which `stopped` hooks may activate entities again
+_LAST_HOOKS_S = 1.0  # for `stopped`, after the timeout of a drain
 _FIRST_ASK_S = 1.0  # in which the caller who has had an entity activated sends its ask
 
 _log = logging.getLogger("holon_actors.durable")
@@ -108,6 +113,7 @@ class EntityHost:
         tasks: BackgroundTasks,
         time_slice: TimeSlice,
         leases: Leases,
+        crashed_code: CrashedCode,
         resources: ResourceSet,
         name_of_flow: Callable[[object], str | None],
         create_job: Callable[..., Awaitable[bool]],
@@ -116,6 +122,8 @@ class EntityHost:
         self.tasks = tasks
         self.time_slice = time_slice
         self.leases = leases
+        self.crashed_code = crashed_code
+        self.code = message_classes_digest()
         self.create_job = create_job
         self._resources = resources
         self.types = types
@@ -130,14 +138,18 @@ class EntityHost:
         self.unreadable: dict[Name, int] = {}  # with the version of the entity's row
         self.counts: Counter[tuple[str, str]] = Counter()  # of turns, by type and outcome
         self.dead_letters: Counter[str] = Counter()
+        self.asking: Counter[Name] = Counter()  # the asks in flight, by the entity that waits
         self.is_draining = False
         self.poller = EntityPoller(self)
         self._drain_rounds = 0
+        self._last_start_at = math.inf  # of a turn in a drain
+        self._is_aborted = False
+        self._lost: dict[Name, asyncio.Task[None]] = {}  # each calls the `stopped` of an activation
         self._polling = PeriodicTask("entities", self.poller.poll)
         self.periodic_tasks = [
             self._polling,
             PeriodicTask("passivation", self._passivate_some),
-            PeriodicTask("entity-ids", self.poller.delete_expired),
+            PeriodicTask("entity-ids", partial(delete_expired, connection, self.retention_s)),
         ]
         self._max_active = max_active
         self._activating: dict[Name, list[asyncio.Future[Reply]]] = {}
@@ -165,7 +177,9 @@ class EntityHost:
 
     def _announce(self) -> None:
         versions = {name: kind.version for name, kind in self.types.items()}
-        capability = placement.capability(self._address, versions, is_draining=self.is_draining)
+        capability = placement.capability(
+            self._address, versions, self.code, is_draining=self.is_draining
+        )
         self.leases.capabilities[placement.ENTITY_HOSTING] = capability
 
     @property
@@ -196,6 +210,30 @@ class EntityHost:
         return {
             name: resources.get(each, kind.name) for name, each in kind.needs["receive"].items()
         }
+
+    async def read_hosts(self) -> Hosts:
+        """Return the entity hosts that are running now."""
+        snapshot = await self.reads.read(keys.under(keys.LEASES))
+        leases = (Lease.of(row.value) for row in snapshot.rows[0])
+        return Hosts(lease for lease in leases if lease.until > snapshot.now)
+
+    def is_asking(self, name: Name) -> bool:
+        """Return whether an entity waits for the reply of another one."""
+        return name in self.asking
+
+    def stop_lost(self, activation: Activation) -> None:
+        """Call the `stopped` of an activation that has been dropped, once its turn has ended."""
+
+        async def stop() -> None:
+            assert activation.actor is not None
+            try:
+                await activation.actor.wait_stopped()
+                await activation.turns.stop()
+            finally:
+                self._lost.pop(activation.name, None)
+
+        if not self._is_aborted:
+            self._lost[activation.name] = self.tasks.spawn(stop())
 
     def touch(self, activation: Activation) -> float:
         """Note that an entity is used now, and return the local time."""
@@ -249,7 +287,7 @@ class EntityHost:
             return self.activate(name, is_for_turn=is_for_turn)
         activation = self.find(name)
         if activation is not None and activation.number == request.activation:
-            return activation.ask(request)
+            return activation.asks.add(request)
         future: asyncio.Future[Reply] = self.connection.loop.create_future()
         future.set_result(MOVED)
         return future
@@ -281,19 +319,18 @@ class EntityHost:
             if not found.is_closing:
                 return Reply("ok", activation=found.number)
             await asyncio.shield(found.closed)
+        if (stopping := self._lost.get(name)) is not None:
+            await asyncio.wait([stopping])
         kind = self.types.get(name.type)
         if kind is None or (self.is_draining and not is_for_turn) or not self.leases.is_held:
             return MOVED
-        wanted = (keys.only(name.head), keys.only(name.large_state), keys.under(name.reminders))
-        snapshot = await self.reads.read(*wanted, keys.under(name.inbox, 1))
-        heads, large, reminders, inbox = snapshot.rows
+        rows = map(keys.only, (name.head, name.large_state, name.last_deleted_event))
+        wanted = (*rows, keys.under(name.reminders), keys.under(name.inbox, 1))
+        snapshot = await self.reads.read(*wanted)
+        heads, large, deleted_events, reminders, inbox = snapshot.rows
         head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
-        if head.version > kind.version:  # since the caller has read it
+        if not await self._may_own(kind, head):
             return MOVED
-        if head.owner is not None and head.owner != self.id:
-            lease = await self.reads.read(keys.only(keys.lease(head.owner)))
-            if lease.rows[0]:
-                return MOVED
         await self.time_slice.wait()
         row_version = heads[0].stamp if heads else ABSENT
         loaded = self._load(kind, head, row_version, large[0].value if large else head.state)
@@ -302,14 +339,28 @@ class EntityHost:
             row_version,
             (Reminder.of(row.value) for row in reminders),
             self.connection.new_row_version,
+            unpack(deleted_events[0].value)[0] if deleted_events else 0,
         )
+        has_work = bool(inbox) or (head.wake_at is not None and head.wake_at <= snapshot.now)
+        count_activation(head, has_work=has_work, has_lost_owner=head.owner not in (None, self.id))
         buffer.own(self.id)
         activation = Activation(self, kind, buffer, loaded)
         if not await self._claim(buffer):
             return MOVED
-        is_due = head.wake_at is not None and head.wake_at <= snapshot.now
-        self._add(activation, has_work=bool(inbox) or is_due)
+        self._add(activation, has_work=has_work)
         return Reply("ok", activation=activation.number)
+
+    async def _may_own(self, kind: EntityType, head: EntityHead) -> bool:
+        if head.version > kind.version:  # since the caller has read it
+            return False
+        if head.wanted is not None:
+            able = (await self.read_hosts()).able(head)
+            fitting = [host.engine for host in filter(Wanted.of(head).accepts(head.type), able)]
+            if fitting and self.id not in fitting:
+                return False
+        if head.owner is None or head.owner == self.id:
+            return True
+        return not (await self.reads.read(keys.only(keys.lease(head.owner)))).rows[0]
 
     async def _claim(self, buffer: WriteBuffer) -> bool:
         """Write the entity's row, with a row version that it can never have again.
@@ -345,7 +396,7 @@ class EntityHost:
         activation.actor = self.gateway.spawn(EntityActor, activation, name=name)
         self.active[entity_type][key] = activation
         if has_work:
-            activation.inbox.check_backlog_first()
+            activation.check_backlog_first()
         self._passivate_excess()
 
     # --- passivation ---
@@ -407,7 +458,7 @@ class EntityHost:
         handed_over = 0
         for _ in range(min(len(self._to_examine), _EXAMINED)):
             activation = self._to_examine.popleft()
-            ranked = hosts.ranked(activation.name, activation.buffer.head.version)
+            ranked = hosts.ranked(activation.buffer.head)
             if ranked and ranked[0].engine != self.id and ranked[0].address is not None:
                 handed_over += not activation.is_closing
                 self._passivate(activation)
@@ -423,6 +474,16 @@ class EntityHost:
         able = {name for host in others if not host.is_draining for name in host.versions}
         return able.issuperset(self.types)
 
+    def is_leaving(self, head: EntityHead, *, is_for_turn: bool) -> bool:
+        """Return whether a drain starts no further ask of an entity. The last host continues for
+        half of its time, so that the rest is left for the turns in flight.
+        """
+        if not self.is_draining:
+            return False
+        if any(host.address for host in self.hosts.able(head) if host.engine != self.id):
+            return True
+        return not is_for_turn and self.connection.local_time() >= self._last_start_at
+
     def is_stopping(self, name: Name | None) -> bool:
         """Return whether an entity is in the `stopped` hook of its passivation."""
         found = None if name is None else self.find(name)
@@ -437,6 +498,8 @@ class EntityHost:
     async def drain(self, timeout_s: float | None) -> None:
         """Release each entity when its turns in flight have finished."""
         self.is_draining = True
+        if timeout_s is not None:
+            self._last_start_at = self.connection.local_time() + max(timeout_s, POLL_S) / 2
         self._announce()
         self.leases.renew_soon()
         with suppress(TimeoutError):
@@ -450,11 +513,17 @@ class EntityHost:
                         await asyncio.shield(activation.closed)
                     await asyncio.sleep(0 if activations else 0.01)
                 await self.poller.empty_outbox()  # this may be the last entity host
+        self._drop_all()
+        if self._lost:
+            await asyncio.wait(list(self._lost.values()), timeout=_LAST_HOOKS_S)
+
+    def _drop_all(self) -> None:
+        for activation in [each for of in self.active.values() for each in of.values()]:
+            activation.drop()
 
     def abort(self) -> None:
         """Forget all entities without a write. They are free once the engine's lease is gone."""
-        self.is_draining = True
-        for activation in [each for of in self.active.values() for each in of.values()]:
-            activation.drop()
+        self.is_draining = self._is_aborted = True
+        self._drop_all()
         if hasattr(self, "_ref"):
             self._ref.kill()

@@ -4,26 +4,33 @@ from __future__ import annotations
 
 import logging
 from collections import deque
+from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.kernel.message import DeadLetterSuppression
+from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES
 from holon_actors.durable.codec import dump_error, error_text, values
 from holon_actors.durable.entities.entity import JobUpdate
+from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.turns import Handled, Outcome
-from holon_actors.durable.rows import DeadLetter, Reminder, Stored, keys
+from holon_actors.durable.entities.used_ids import reused
+from holon_actors.durable.errors import PoisonMessage
+from holon_actors.durable.rows import Reminder, SendId, Stored, UsedId, entity_layouts, keys
 from holon_actors.errors import Rejected
 from holon_actors.storage.store import Row
 
 if TYPE_CHECKING:
     from holon_actors.durable.entities.activation import Activation
 
-__all__ = ["CheckInbox", "Inbox", "message_of"]
+__all__ = ["PAGE", "CheckInbox", "Inbox", "message_of"]
 
-_PAGE = 64  # after so many turns, asks get theirs
-_PAGE_S = 1.0  # or after this time
-_BACKLOG_S = 10.0  # for which the messages that an activation finds come before all asks
+PAGE = 64  # turns, after which the inbox is read again
+_PAGE_S = 1.0
+_PAGE_WITH_ASKS_S = 0.05
+_MARKERS_MAX = 1_000
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -32,10 +39,31 @@ class CheckInbox(DeadLetterSuppression):
     """Stored messages or reminders may be due."""
 
 
-def message_of(stored: Stored) -> Any:
+class _Due(NamedTuple):
+    """A stored message or a reminder."""
+
+    key: bytes
+    stored: Stored
+    reminder: Reminder | None = None
+
+    @property
+    def kind(self) -> str:
+        return "message" if self.reminder is None else "reminder"
+
+
+class _Page(NamedTuple):
+    """The start of an inbox."""
+
+    now: float
+    messages: deque[_Due]  # that are left
+    later_at: float  # the earliest time of a message behind them
+    id_rows: dict[bytes, Sequence[Row]]
+
+
+def message_of(stored: Stored, entity_class: type | None = None) -> Any:
     """Return the message in a row of an inbox. Raises `CodecError`."""
     if stored.update is None:
-        return values.load(stored.data)
+        return load_ask(stored.data, entity_class)
     job_id, status, error = stored.update
     return JobUpdate(
         job_id, status, values.load_as(stored.data, Any) if stored.data else None, error
@@ -48,145 +76,202 @@ class Inbox:
     def __init__(self, activation: Activation) -> None:
         self.is_busy = False  # a check is in the mailbox, or is running
         self._activation = activation
+        self._buffer = activation.buffer
+        self._host = activation.host
         self._markers: dict[bytes, None] = {}  # deleted once all that they announce is handled
-        self._has_backlog = False
-
-    def check_backlog_first(self) -> None:
-        """Have the messages that were stored before the activation handled before asks."""
-        self._has_backlog = True
-        self.check_soon()
 
     def check_soon(self, key: bytes | None = None) -> None:
         """Have the inbox checked. `key` is that of an inbox marker, which announces a message."""
         if key is not None:
             self._markers[key] = None
-        if not self.is_busy and not self._activation.is_closing:
+        if not self.is_busy and self._activation.takes_stored_messages:
             self.is_busy = True
             self._activation.tell(CheckInbox())
 
     async def handle_some(self) -> None:
         """Handle one page, and come back for the next one behind the asks that wait."""
-        if self._has_backlog:
-            self._has_backlog = False
-            until = self._activation.host.connection.local_time() + _BACKLOG_S
-            has_more = await self.handle_all(until)
-        else:
-            has_more, _ = await self._handle_page()
+        activation = self._activation
+        self._merge_markers()
+        if not await activation.commits.durable():  # or the read would find handled messages
+            return
+        activation.used_ids.forget_before(activation.asks.last_taken + 1)
+        markers = list(self._markers)
+        activation.held_asks.start_read(self._host.connection.local_time())
+        page = await self._read()
+        if page is None:
+            return
+        has_more = await self._handle_page(page)
+        if not has_more:
+            activation.crash_guard.note_idle()
+            self._delete_markers(markers)
+        activation.commits.flush_soon()
+        next_at = page.messages[0].stored.sent_at if page.messages else page.later_at
+        activation.admit_held_asks(page.now, next_at if has_more else inf, has_more=has_more)
         self.is_busy = False
-        if has_more or self._markers:
+        if has_more or self._markers or activation.held_asks:
             self.check_soon()
 
-    async def handle_all(self, until: float = inf) -> bool:
-        """Handle the messages that are stored now, unless one fails and waits for its retry.
-        Returns whether there may be later ones.
+    def _merge_markers(self) -> None:
+        """Replace many markers by one. Those of 0.2.0 are not deleted with their messages."""
+        if len(self._markers) > _MARKERS_MAX:
+            self._delete_markers(list(self._markers))
+            self._buffer.put_inbox_marker()
 
-        It returns early at the local time `until`, and if the entity is to be released and no ask
-        waits.
-        """
-        activation = self._activation
-        started: float | None = None
-        while True:
-            has_more, (now, reached) = await self._handle_page()
-            started = started or now
-            if not has_more or reached > started + 1.0:  # times of senders may be a little ahead
-                return has_more
-            is_awaited = activation.has_asks or not activation.is_closing
-            if not is_awaited or activation.host.connection.local_time() >= until:
-                return True
-
-    async def _handle_page(self) -> tuple[bool, tuple[float, float]]:
-        """Returns whether there may be more, the store's time, and that of the last message."""
-        activation = self._activation
-        buffer = activation.buffer
-        host = activation.host
-        if not await activation.commits.durable():  # or the read would find handled messages
-            self._markers.clear()
-            return False, (0.0, 0.0)
-        markers = list(self._markers)
-        failure = buffer.head.failure
-        ranges = [keys.only(buffer.name.head), keys.under(buffer.name.inbox, _PAGE)]
-        if failure is not None and failure[0].startswith(buffer.name.inbox):
-            ranges.append(keys.only(failure[0]))
-        snapshot = await host.reads.read(*ranges)
-        (heads, page, *failed) = snapshot.rows
-        now = snapshot.now
-        reached = 0.0
-        if not activation.commits.confirm(heads):  # it may not know the reminder that is due
-            return False, (now, reached)
-        first = [row for rows in failed for row in rows]
-        rows = deque([*first, *(row for row in page if row not in first)])
-        has_more = True
-        until = host.connection.local_time() + _PAGE_S
-        for _ in range(_PAGE):
-            due = self._next(rows, now)
-            if due is None:
-                has_more = len(page) == _PAGE and buffer.head.failure is None
-                break
-            if reached and host.connection.local_time() >= until:
-                break
-            if not await activation.ready_for_turn():
-                return False, (now, reached)
-            reached = due[1].sent_at
-            await self._handle(*due, now)
-        if not has_more:
-            for key in markers:
+    def _delete_markers(self, markers: Sequence[bytes]) -> None:
+        for key in markers:
+            if key in self._markers:
                 del self._markers[key]
-                buffer.put(key, None)
-        activation.commits.flush_soon()
-        return has_more, (now, reached)
+                self._buffer.put(key, None)
 
-    def _next(self, rows: deque[Row], now: float) -> tuple[bytes, Stored, Reminder | None] | None:
-        """Take the message or the reminder that is next, if it is due."""
-        buffer = self._activation.buffer
+    async def _read(self) -> _Page | None:
+        """Return the next messages, or None if the entity is lost."""
+        name = self._buffer.name
+        failure = self._buffer.head.failure
+        ranges = [keys.only(name.head), keys.under(name.inbox, PAGE)]
+        if failure is not None and failure[0].startswith(name.inbox):
+            ranges.append(keys.only(failure[0]))
+        snapshot = await self._host.reads.read(*ranges)
+        heads, rows, *failed = snapshot.rows
+        if not self._activation.commits.confirm(heads):  # it may not know all reminders
+            return None
+        first = [row for found in failed for row in found]
+        ordered = [*first, *(row for row in rows if row not in first)]
+        messages = deque(_Due(row.key, Stored.of(row.value)) for row in ordered)
+        later_at = messages[-1].stored.sent_at if len(rows) == PAGE else inf
+        id_keys = [name.id_key(each.stored.id[0]) for each in messages if each.stored.id]
+        id_rows = (await self._host.reads.read(*map(keys.only, id_keys))).rows if id_keys else ()
+        return _Page(snapshot.now, messages, later_at, dict(zip(id_keys, id_rows, strict=True)))
+
+    async def _handle_page(self, page: _Page) -> bool:
+        """Returns whether more may be due."""
+        activation = self._activation
+        local_time = self._host.connection.local_time
+        started = local_time()
+        for count in range(PAGE):
+            due = self._next(page)
+            if due is None:
+                return page.later_at < inf and self._buffer.head.failure is None
+            limit_s = _PAGE_WITH_ASKS_S if activation.has_asks else _PAGE_S
+            if count and (local_time() - started >= limit_s or activation.is_closing):
+                break
+            if not await activation.ready_for_turn() or not await self._take(due, page):
+                break
+            if due.reminder is None:
+                page.messages.popleft()
+            activation.crash_guard.note_turn()
+            activation.commits.flush_soon()
+        return True
+
+    def _next(self, page: _Page) -> _Due | None:
+        """Return the message or the reminder that is next, if it is due."""
+        buffer = self._buffer
         failure = buffer.head.failure
         reminder = buffer.first_reminder()
-        if failure is not None and failure[2] > now:
+        if failure is not None and failure[2] > page.now:
             return None
-        stored = Stored.of(rows[0].value) if rows else None
-        if reminder is not None and reminder.due <= now:
+        message = page.messages[0] if page.messages else None
+        if reminder is not None and reminder.due <= page.now:
             key = buffer.key_of(reminder.name)
-            is_first = stored is None or reminder.due < stored.sent_at
+            is_first = message is None or reminder.due < message.stored.sent_at
             if is_first if failure is None else failure[0] == key:
-                return key, Stored(reminder.data, reminder.due, [*buffer.name]), reminder
-        return None if stored is None else (rows.popleft().key, stored, None)
+                return _Due(key, Stored(reminder.data, reminder.due, [*buffer.name]), reminder)
+        return message
 
-    async def _handle(
-        self, key: bytes, stored: Stored, reminder: Reminder | None, now: float
-    ) -> None:
+    # --- one message ---
+
+    async def _take(self, due: _Due, page: _Page) -> bool:
+        """Returns False if the message is left to the next owner."""
         activation = self._activation
-        buffer = activation.buffer
-        turns = activation.turns
-        host = activation.host
-        activation.used_at = host.touch(activation)
-        outcome: Any = None if turns.is_started else await turns.start()
-        if outcome is None:
-            outcome = turns.handle(partial(message_of, stored), stored.sender, has_caller=False)
-        if not isinstance(outcome, Outcome):
-            outcome = await outcome
-        if isinstance(outcome, Handled):
-            buffer.consume(key, reminder, now)
-            activation.apply(outcome)
-        else:
-            self._fail(key, stored, reminder, outcome)
-        activation.commits.flush_soon()
+        guard = activation.crash_guard
+        if activation.leave_inbox() or await activation.moves_to_version(due.stored.version):
+            return False
+        activation.used_at = self._host.touch(activation)
+        if due.stored.id is not None and self._skip_if_applied(due, SendId(*due.stored.id), page):
+            return True
+        if not guard.isolates:
+            return await self._run(due, page)
+        blames = guard.blames_of(due.key)
+        if blames >= POISON_BLAMES:
+            self._give_up_poison(due, page)
+            return True
+        async with guard.alone(blames, partial(guard.blame, due.key)) as is_owner:
+            return is_owner and not activation.leave_inbox() and await self._run(due, page)
 
-    def _fail(
-        self, key: bytes, stored: Stored, reminder: Reminder | None, error: Exception
-    ) -> None:
-        buffer = self._activation.buffer
-        host = self._activation.host
-        data = dump_error(error)
-        kind = "message" if reminder is None else "reminder"
-        host.counts[buffer.name.type, "failed"] += 1
-        is_final = isinstance(error, Rejected)
-        attempts = buffer.fail(key, error_text(data), host.connection.due_in(0), is_final=is_final)
+    async def _run(self, due: _Due, page: _Page) -> bool:
+        activation = self._activation
+        load = partial(message_of, due.stored, activation.kind.cls)
+        outcome: Any = None if activation.turns.is_started else await activation.start()
+        if outcome is None:
+            outcome = activation.turns.handle(load, due.stored.sender, has_caller=False)
+        if not isinstance(outcome, Outcome):
+            outcome = await activation.finish(outcome)
+        if isinstance(outcome, Handled):
+            self._consume(due, page, is_applied=True)
+            activation.apply(outcome)
+        elif await activation.moves_to_other_code(load, outcome):
+            return False
+        else:
+            self._fail(due, page, outcome)
+        return True
+
+    def _consume(self, due: _Due, page: _Page, *, is_applied: bool) -> None:
+        self._buffer.consume(due.key, due.reminder, page.now)
+        if due.reminder is None:
+            self._markers.pop(entity_layouts.marker_of(self._buffer.name, due.key), None)
+        if due.stored.id is not None:
+            self._renew_id(SendId(*due.stored.id), is_applied=is_applied)
+
+    # --- ids ---
+
+    def _skip_if_applied(self, due: _Due, given: SendId, page: _Page) -> bool:
+        """Remove a message whose id has taken effect. Its sender could not see an ask in flight."""
+        key = self._buffer.name.id_key(given.id)
+        used = self._activation.used_ids.find(key, page.id_rows[key])
+        if used is None or (used.reply is None and not used.is_applied):
+            return False
+        without_id = due._replace(stored=replace(due.stored, id=None))
+        if used.digest == given.digest:
+            self._consume(without_id, page, is_applied=False)
+        else:
+            self._give_up(without_id, page, reused(given.id), attempts=1)
+        if given.expires_at is not None:
+            self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
+        return True
+
+    def _renew_id(self, given: SendId, *, is_applied: bool) -> None:
+        """Keep the id of a message for the retention of this host, if its sender's is shorter."""
+        key = self._buffer.name.id_key(given.id)
+        if given.expires_at is not None:
+            self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
+        used = UsedId(given.digest, None, given.job, is_applied)
+        self._activation.use_id(key, used, given.expires_at or 0.0)
+
+    # --- failures ---
+
+    def _fail(self, due: _Due, page: _Page, error: Exception) -> None:
+        buffer = self._buffer
+        self._host.counts[buffer.name.type, "failed"] += 1
+        text = error_text(dump_error(error))
+        latest = self._host.connection.due_in(0)
+        attempts = buffer.fail(due.key, text, latest, is_final=isinstance(error, Rejected))
         if attempts is None:
             _log.warning(
-                "%s: a stored %s has failed, and is retried", buffer.name, kind, exc_info=error
+                "%s: a stored %s has failed, and is retried", buffer.name, due.kind, exc_info=error
             )
-            return
-        now = host.connection.now()
-        buffer.consume(key, reminder, now)
-        buffer.add_dead_letter(DeadLetter(*buffer.name, kind, stored.packed(), data, attempts, now))
-        host.dead_letters[buffer.name.type] += 1
-        _log.error("%s: a stored %s is now a dead letter: %r", buffer.name, kind, error_text(data))
+        else:
+            self._give_up(due, page, error, attempts)
+
+    def _give_up_poison(self, due: _Due, page: _Page) -> None:
+        crashes = CRASHES_TO_ISOLATE + POISON_BLAMES
+        error = PoisonMessage(*self._buffer.name, due.kind, crashes)
+        if due.reminder is not None:  # or it would crash hosts in each interval
+            due = due._replace(reminder=replace(due.reminder, every_s=None))
+        self._activation.crash_guard.blame(due.key, 0)
+        self._give_up(due, page, error, crashes)
+
+    def _give_up(self, due: _Due, page: _Page, error: Exception, attempts: int) -> None:
+        self._consume(due, page, is_applied=False)
+        stored = due.stored
+        if stored.id is not None:  # a replay renews it
+            stored = replace(stored, id=[*SendId(*stored.id)._replace(expires_at=None)])
+        self._activation.add_dead_letter(due.kind, stored, error, attempts)

@@ -36,7 +36,7 @@ def _no_ref(address: str) -> Any:
     raise ValueError("the message of an entity cannot have a reference to an actor")
 
 
-def load_ask(data: bytes, entity_class: type) -> Any:
+def load_ask(data: bytes, entity_class: type | None) -> Any:
     """Return the message of an ask. Raises `CodecError` and `MessageRejected`."""
     loaded = values.load(data)
     return loaded.built(entity_class) if type(loaded) is JsonMessage else loaded

@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, is_dataclass, replace
+from hashlib import blake2b
+
+from holon_transports.codec.registry import REGISTRY
 
 from holon_actors.actors import Request, message, register_message
 from holon_actors.durable.codec import dump_error
 
-__all__ = ["MOVED", "Activate", "AskEntity", "Escaped", "Reply", "failed", "sendable"]
+__all__ = [
+    "MOVED",
+    "Activate",
+    "AskEntity",
+    "Escaped",
+    "Reply",
+    "failed",
+    "message_classes_digest",
+    "sendable",
+]
 
 _ANY_TEXT = "surrogatepass"
 
@@ -53,7 +65,11 @@ class AskEntity(Request[Reply]):
     digest: bytes = b""  # of the message, if it has an id
     job: str | None = None
     sender: tuple[str, str] | None = None
-    after_sends: bool = False  # stored messages of the caller come first
+    after_sends: bool = False  # stored messages may have to come first
+    # The time of the caller's last one. 0 if they are only those of other tasks, and None for all.
+    sent_until: float | None = None
+    version: int = 0  # of the entity's class, in the code of the caller
+    crashes: int = 0  # the hosts that were lost during earlier attempts
 
 
 # Each ask makes one of both, and a frozen `@message` takes several times as long to make.
@@ -72,6 +88,25 @@ class Escaped(Request[Reply]):
     def original(self) -> Activate | AskEntity:
         """Return the request as it was. Raises `UnicodeError`."""
         return _converted(self.request, lambda t: t.encode("latin-1").decode(errors=_ANY_TEXT))
+
+
+def message_classes_digest() -> str:
+    """Return a text that differs between processes which can decode different messages."""
+    described = [
+        (name, _fields_of(cls))
+        for name, cls in sorted(REGISTRY.by_name().items())
+        if not cls.__module__.startswith("holon_actors.")
+    ]
+    return blake2b(ascii(described).encode(), digest_size=8).hexdigest()
+
+
+def _fields_of(cls: type) -> list[tuple[str, object]]:
+    """Return the fields of a class with their types, or the members of an enum."""
+    if is_dataclass(cls):
+        return [(each.name, each.type) for each in fields(cls)]
+    if (model_fields := getattr(cls, "model_fields", None)) is not None:
+        return [(name, each.annotation) for name, each in model_fields.items()]
+    return [(name, None) for name in getattr(cls, "__members__", getattr(cls, "_fields", ()))]
 
 
 def sendable(request: Activate | AskEntity) -> Activate | AskEntity | Escaped:

@@ -23,12 +23,11 @@ from holon_actors.durable.rows import (
     Submitted,
     entity_layouts,
     keys,
-    pack,
     unpack,
 )
 from holon_actors.jobs import FINISHED
 from holon_actors.serving.errors import KeyReused
-from holon_actors.storage.store import Range, Row, Write
+from holon_actors.storage.store import Row, Write
 
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost
@@ -36,7 +35,6 @@ if TYPE_CHECKING:
 __all__ = ["EntityPoller"]
 
 _ROWS = 256  # of each kind in one poll
-_EXPIRED = 500
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -73,7 +71,7 @@ class EntityPoller:
         for each, rows in zip(types, rest, strict=False):
             self._from.pop(each, None)
             if len(rows) == _ROWS:
-                self._from[each] = rows[-1].key + b"\x00"
+                self._from[each] = _key_behind(each, rows[-1])
                 has_more = True
             await self._take_timers(each, rows)
         await self._start_jobs(outbox)
@@ -101,6 +99,7 @@ class EntityPoller:
         await asyncio.gather(*map(host.activate, own))
         for name, timers in by_name.items():
             if (activation := host.find(name)) is not None:
+                activation.note_poll()
                 for key in timers:
                     activation.inbox.check_soon(key)
 
@@ -111,7 +110,7 @@ class EntityPoller:
             return False
         if head.owner in host.hosts.by_engine:
             return head.owner == host.id
-        ranked = host.hosts.ranked(name, head.version)
+        ranked = host.hosts.ranked(head)
         return bool(ranked) and ranked[0].engine == host.id
 
     async def empty_outbox(self) -> None:
@@ -188,43 +187,11 @@ class EntityPoller:
             *(connection.write(write, retry_config_errors=True) for write in orphans)
         )
 
-    async def delete_expired(self) -> float | Idle:
-        """Delete the ids that have expired. Returns the seconds until the next call."""
-        connection = self._connection
-        now = self._connection.now()
-        ranges = [
-            keys.until(each, now, _EXPIRED)
-            for each in (entity_layouts.MARKS, entity_layouts.ID_EXPIRIES)
-        ]
-        marks, ids = (await connection.read(ranges, retry_config_errors=True)).rows
-        writes = []
-        if marks:
-            # With a limit, so that no write takes long.
-            further = await connection.read(
-                [Range(marks[-1].key, ranges[0].end, 10 * _EXPIRED)], retry_config_errors=True
-            )
-            last = (further.rows[0] or marks)[-1]
-            clear = (entity_layouts.MARKS, last.key)
-            writes.append(
-                Write(last.key, last.stamp, connection.new_row_version(), None, clears=[clear])
-            )
-        jobs = [unpack(row.value)[0] for row in ids]
-        wanted = [job for job in dict.fromkeys(jobs) if job is not None]
-        heads = await connection.get([keys.head(job) for job in wanted], retry_config_errors=True)
-        retained = {job for job, head in zip(wanted, heads, strict=True) if head is not None}
-        for row, job in zip(ids, jobs, strict=True):
-            key = row.key[9:]
-            row_version = connection.new_row_version()
-            later = (
-                entity_layouts.ID_EXPIRIES + keys.time(now + max(self._host.retention_s, 1)) + key
-            )
-            puts, deletes = ([(later, pack(job))], []) if job in retained else ([], [key])
-            writes.append(Write(row.key, row.stamp, row_version, None, puts, deletes))
-        await asyncio.gather(
-            *(connection.write(write, retry_config_errors=True) for write in writes)
-        )
-        idle = Idle(1.0, timers=[each.start for each in ranges])
-        return 0.0 if _EXPIRED in (len(marks), len(ids)) else idle
+
+def _key_behind(entity_type: str, last: Row) -> bytes:
+    """Return where to read on. The further markers of an entity's backlog are skipped."""
+    markers = entity_layouts.markers_of(Name(entity_type, unpack(last.value)[0]))
+    return keys.after(markers) if last.key.startswith(markers) else last.key + b"\x00"
 
 
 def _conflict(job: NewJob, stored: Head) -> KeyReused | None:

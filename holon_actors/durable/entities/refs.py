@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine, Iterator
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache
 from math import inf
-from typing import Any, Literal, Protocol, TypeVar, get_args, get_origin, overload
+from typing import Any, Literal, NamedTuple, Protocol, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import ActorSystem, Request, register_message
 from holon_actors.durable.client import JobStore, check_id
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
+from holon_actors.durable.entities.sends import SendMark, Sent, marks_of_task, start_send_of_task
 from holon_actors.durable.replay import mark_as_message
 from holon_actors.durable.rows import Name
 from holon_actors.errors import ConfigError
@@ -26,6 +27,7 @@ from holon_actors.typed_values.setting_checks import check_integer
 
 __all__ = [
     "ASK_TIMEOUT_S",
+    "CallOptions",
     "EntityEngine",
     "EntityRef",
     "allow_reply",
@@ -43,8 +45,21 @@ class _Default(float):
 
 ASK_TIMEOUT_S: float = _Default(30.0)
 
-# The timeout and the id of an ask or a send in a job. They are no part of the step's input.
-_step_options: ContextVar[tuple[float | None, str | None]] = ContextVar("holon_entity_step")
+
+class CallOptions(NamedTuple):
+    """What an ask or a send has besides its message."""
+
+    id: str | None
+    version: int  # of the entity's class, in the code of the caller; 0 if unknown
+    timeout_s: float | None = None
+    sender: Name | None = None
+    after: Sequence[SendMark] = ()  # the caller's sends, for an ask
+    sent: Sequence[Sent] = ()  # where a send notes its time
+    job: str | None = None
+
+
+# Those of an ask or a send in a job. They are no part of the step's input.
+_step_options: ContextVar[CallOptions] = ContextVar("holon_entity_step")
 
 
 class Calls(Protocol):
@@ -54,21 +69,10 @@ class Calls(Protocol):
     def connection(self) -> StoreConnection:
         """The store connection of that event loop."""
 
-    async def ask(
-        self,
-        name: Name,
-        message: object,
-        timeout_s: float | None,
-        message_id: str | None,
-        sender: Name | None,
-        *,
-        job: str | None = None,
-    ) -> Any:
+    async def ask(self, name: Name, message: object, options: CallOptions) -> Any:
         """See `EntityRef.ask`."""
 
-    async def send(
-        self, name: Name, message: object, message_id: str | None, *, job: str | None = None
-    ) -> None:
+    async def send(self, name: Name, message: object, options: CallOptions) -> None:
         """See `EntityRef.send`."""
 
     def history(self, name: Name, after: int) -> AsyncIterator[tuple[int, Any]]:
@@ -120,8 +124,18 @@ class EntityRef:
         return Name(self.type, self.key)
 
     @property
-    def _engine(self) -> EntityEngine:
+    def _version(self) -> int:
+        version: int = vars(self).get("_class_version", 0)
+        return version
+
+    @property
+    def _known_engine(self) -> EntityEngine | None:
         engine: EntityEngine | None = vars(self).get("_bound") or current_engine.get()
+        return engine
+
+    @property
+    def _engine(self) -> EntityEngine:
+        engine = self._known_engine
         if engine is None:
             raise ConfigError(
                 f"{self._name} is used outside of a handler, a job and a server with a store: get"
@@ -162,6 +176,7 @@ class EntityRef:
         - `ActorNotFound`: no running engine hosts the type.
         - `NodeUnreachable`: the owner is alive, but cannot be reached from here. The outcome is
           unknown too.
+        - `PoisonMessage`: its hosts kept crashing while they handled it.
         - `StateUnreadable`, `KeyReused`, `MailboxFull`, `AskDeadlock` and `CodecError`.
         """
         return await self._ask(message, timeout, id, None)
@@ -176,13 +191,17 @@ class EntityRef:
         if message_id is not None:
             message_id = checked_text("ask(id)", message_id)
         allow_reply(message.__class__)
-        limit_s: Any = timeout_s
-        if isinstance(active_probe.get(), Recorder):
-            return self._as_step("ask", message, None if is_default else limit_s, message_id)
         name = Name(self.type, self.key)
-        return _routed(self._engine, "ask", name, message, limit_s, message_id, sender)
+        is_step = isinstance(active_probe.get(), Recorder)
+        limit_s: Any = None if is_step and is_default else timeout_s
+        after = marks_of_task(name, self._known_engine)
+        options = CallOptions(message_id, self._version, limit_s, sender, after)
+        if is_step:
+            return self._as_step("ask", message, options)
+        return _routed(self._engine, "ask", name, message, options)
 
-    async def send(self, message: object, id: str | None = None) -> None:  # noqa: A002
+    # Not `async def`, so that the caller's task learns of a send that `gather` runs in another one.
+    def send(self, message: object, id: str | None = None) -> Coroutine[Any, Any, None]:  # noqa: A002
         """Store a message for the entity, and return once it is durable. No entity host has to run.
 
         It is applied exactly once, or becomes a dead letter. Sends from one task keep their order,
@@ -191,12 +210,24 @@ class EntityRef:
 
         Raises `KeyReused`, `CodecError` and `StoreUnavailable`.
         """
-        if id is not None:
-            check_id("send(id)", id)
-        if isinstance(active_probe.get(), Recorder):
-            await self._as_step("send", message, None, id)
-        else:
-            await _routed(self._engine, "send", self._name, message, id)
+        return self._send(message, id, start_send_of_task(self._name, self._known_engine))
+
+    async def _send(self, message: object, message_id: str | None, of_caller: Sent) -> None:
+        sent = of_caller, start_send_of_task(self._name)
+        is_step = isinstance(active_probe.get(), Recorder)
+        try:
+            if message_id is not None:
+                message_id = checked_text("send(id)", message_id)
+            options = CallOptions(message_id, self._version, sent=() if is_step else sent)
+            if is_step:
+                await self._as_step("send", message, options)
+            else:
+                await _routed(self._engine, "send", self._name, message, options)
+        finally:
+            for each in sent:
+                each.in_flight -= 1
+                if is_step:
+                    each.note(inf)  # a replay does not know its time
 
     async def history(self, after: int = 0) -> AsyncIterator[tuple[int, Any]]:
         """Yield the number and the value of each event that the entity has emitted, from the one
@@ -206,10 +237,8 @@ class EntityRef:
         async for each in self._engine._entities.router.history(self._name, after):
             yield each
 
-    async def _as_step(
-        self, verb: str, message: Any, timeout_s: float | None, message_id: str | None
-    ) -> Any:
-        _step_options.set((timeout_s, message_id))
+    async def _as_step(self, verb: str, message: Any, options: CallOptions) -> Any:
+        _step_options.set(options)
         # The digest of a step's input ignores the names of classes.
         return await _step_flow(self.type, verb)(self, type(message).__name__, message)
 
@@ -223,10 +252,12 @@ class EntityRef:
 register_message(EntityRef, name="holon.EntityRef")
 
 
-def bound_ref(entity_type: str, key: str, engine: EntityEngine | None) -> EntityRef:
+def bound_ref(
+    entity_type: str, key: str, engine: EntityEngine | None, version: int = 0
+) -> EntityRef:
     """Return a reference that uses an engine. Raises `ConfigError` for an invalid key."""
     ref = EntityRef(entity_type, checked_text(f"{entity_type}.ref(key)", key))
-    vars(ref)["_bound"] = engine
+    vars(ref).update(_bound=engine, _class_version=version)
     return ref
 
 
@@ -311,14 +342,12 @@ def allow_reply(message_class: Any) -> None:
 @cache
 def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
     async def run(ref: EntityRef, kind: str, message: Any) -> Any:
-        (timeout_s, given_id) = _step_options.get()
+        given = _step_options.get()
         step = current_step.get()
         assert step is not None
         router = ref._engine._entities.router
-        message_id = given_id or step.key
-        if verb == "send":
-            return await router.send(ref._name, message, message_id, job=step.job_id)
-        return await router.ask(ref._name, message, timeout_s, message_id, None, job=step.job_id)
+        options = given._replace(id=given.id or step.key, job=step.job_id)
+        return await getattr(router, verb)(ref._name, message, options)
 
     made: Flow[Any, Any] = flow(run, name=f"{entity_type}.{verb}", isolation="loop")
     mark_as_message(made)

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import weakref
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from hashlib import blake2b
@@ -25,8 +25,9 @@ from holon_actors.actors import (
 )
 from holon_actors.durable.codec import load_error, value_digest, values
 from holon_actors.durable.connection import POLL_S, StoreConnection
-from holon_actors.durable.entities.activation import Activation, reused
-from holon_actors.durable.entities.effects import current_turn
+from holon_actors.durable.entities.activation import Activation
+from holon_actors.durable.entities.effects import asking_entity
+from holon_actors.durable.entities.histories import read_events
 from holon_actors.durable.entities.host import EntityHost
 from holon_actors.durable.entities.messages import (
     MOVED,
@@ -37,12 +38,23 @@ from holon_actors.durable.entities.messages import (
     sendable,
 )
 from holon_actors.durable.entities.placement import HostInfo, Hosts
-from holon_actors.durable.entities.refs import EntityEngine, load_with_refs
-from holon_actors.durable.entities.sends import RecentSends
+from holon_actors.durable.entities.refs import CallOptions, EntityEngine, load_with_refs
+from holon_actors.durable.entities.sends import RecentSends, SendMark
+from holon_actors.durable.entities.states import EntityType
+from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys
-from holon_actors.storage.store import ABSENT, Range, Write
+from holon_actors.durable.rows import (
+    EntityHead,
+    Lease,
+    Name,
+    SendId,
+    Stored,
+    UsedId,
+    entity_layouts,
+    keys,
+)
+from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.backoff import backoff_s
 
 __all__ = ["Router", "client_system"]
@@ -71,11 +83,14 @@ class _Search:
     job: str | None
     sender: tuple[str, str] | None
     after_sends: bool
+    sent_until: float | None
+    version: int
     deadline: float  # by the clock of the event loop
     doing: str = "waiting for its turn or for the store"
     without_host_since: float | None = None
     # By engine: the expiry of its lease when it was first found unreachable.
     unreachable: dict[str, float] = field(default_factory=dict)
+    lost: set[str] = field(default_factory=set)  # the engines that were lost during an attempt
     last: AskEntity | None = None
 
     @property
@@ -92,12 +107,17 @@ class Router:
     """Asks, sends and histories. `host` has the entities that are hosted on this event loop."""
 
     def __init__(
-        self, engine: EntityEngine, connection: StoreConnection, sends: RecentSends
+        self,
+        engine: EntityEngine,
+        connection: StoreConnection,
+        sends: RecentSends,
+        types: Mapping[str, EntityType],
     ) -> None:
         self.host: EntityHost | None = None
         self.connection = connection
         self._engine = engine
         self._sends = sends
+        self._versions = {name: kind.version for name, kind in types.items()}
         self._routes: dict[Name, _Route] = {}
         self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set when it finishes
         self._deadlines = Deadlines(connection)
@@ -108,38 +128,51 @@ class Router:
 
     # --- asks ---
 
-    async def ask(
-        self,
-        name: Name,
-        message: object,
-        timeout_s: float | None,
-        message_id: str | None,
-        sender: Name | None,
-        *,
-        job: str | None = None,
-    ) -> Any:
+    async def ask(self, name: Name, message: object, options: CallOptions) -> Any:
         """See `EntityRef.ask`."""
-        if _asking_entity() == name:
+        asking = asking_entity()
+        if asking == name:
             deadlock = AskDeadlock(name, type(message).__name__)
             deadlock.args = (
                 f"{name} asked itself {deadlock.message_type}, which would deadlock; use self.send",
             )
             raise deadlock
-        sends = self._sends.mark(name)
+        marks = [*options.after]
+        if asking is None or (host := self.host) is None:
+            return await self._ask(name, message, options, marks)
+        if (own := host.find(asking)) is not None and (mark := own.sends.mark(name)) is not None:
+            marks.append(mark)
+        host.asking[asking] += 1
+        try:
+            return await self._ask(name, message, options, marks)
+        finally:
+            host.asking[asking] -= 1
+            if not host.asking[asking]:
+                del host.asking[asking]
+
+    async def _ask(
+        self, name: Name, message: object, options: CallOptions, marks: list[SendMark]
+    ) -> Any:
+        """Ask, after the caller's own sends in `marks`."""
+        timeout_s = options.timeout_s
+        recent = self._sends.mark(name)
+        sent_until = max(each.until for each in marks) if marks else 0.0
         search = _Search(
             name,
             values.dump(message),
-            message_id,
-            b"" if message_id is None else _digest_of(message),
-            job,
-            None if sender is None else (sender.type, sender.key),
-            job is not None or sends is not None or self._sends.by_others(name),
+            options.id,
+            b"" if options.id is None else _digest_of(message),
+            options.job,
+            None if options.sender is None else (options.sender.type, options.sender.key),
+            bool(marks) or options.job is not None or recent is not None,
+            None if sent_until == inf else sent_until,
+            options.version or self._versions.get(name.type, 0),
             inf if timeout_s is None else self.connection.loop.time() + timeout_s,
         )
         try:
             reply = MOVED
             if self.host is not None and (local := self.host.find(name)) is not None:
-                first = local.ask(self._next_attempt(search, local.number))
+                first = local.asks.add(self._next_attempt(search, local.number))
                 self._deadlines.add(first, search.deadline)
                 try:
                     reply = await first
@@ -160,21 +193,23 @@ class Router:
             raise late from None
         if reply.status == "error":
             raise load_error(reply.data)
-        if sends is not None:
-            self._sends.handled(name, sends)
+        if recent is not None:
+            self._sends.handled(name, recent)
+        for mark in marks:
+            mark.note_reply(name)
         return load_with_refs(reply.data, self._engine)
 
     async def _deliver(self, search: _Search) -> Reply:
         """Make attempts until one has a reply."""
         name = search.name
         attempts = 0
-        if self.host is not None and self.host.rejects_asks_of(_asking_entity()):
+        if self.host is not None and self.host.rejects_asks_of(asking_entity()):
             return _deadlock_of_hooks(name)
         if (lookup := self._lookups.get(name)) is not None:
             await lookup.wait()  # its result is likely to serve this ask too
         while True:
             if self.host is not None and (local := self.host.find(name)) is not None:
-                reply = await local.ask(self._next_attempt(search, local.number))
+                reply = await local.asks.add(self._next_attempt(search, local.number))
                 if reply.status != "moved":
                     return reply
                 self._routes.pop(name, None)
@@ -194,7 +229,7 @@ class Router:
 
     async def _wait_closed(self, local: Activation) -> bool:
         """Wait until an activation is closed. Returns False if that waits for the caller."""
-        if (asking := _asking_entity()) is None:
+        if (asking := asking_entity()) is None:
             await asyncio.shield(local.closed)
             return True
         is_stopping = local.host.is_stopping
@@ -219,6 +254,9 @@ class Router:
             search.job,
             search.sender,
             search.after_sends,
+            search.sent_until,
+            search.version,
+            len(search.lost),
         )
         return search.last
 
@@ -259,8 +297,8 @@ class Router:
         ):
             route = _Route(owner, head.activation)
         else:
-            chosen = owner or self._choose(search, hosts.ranked(name, head.version), snapshot.now)
-            if chosen is None and self.host is not None and _asking_entity() is not None:
+            chosen = owner or self._choose(search, hosts.ranked(head, search.version), snapshot.now)
+            if chosen is None and self.host is not None and asking_entity() is not None:
                 # This entity host drains, and no other one is left.
                 chosen = hosts.by_engine.get(self.host.id)
             reply = MOVED if chosen is None else await self._call(search, chosen, Activate(*name))
@@ -312,11 +350,15 @@ class Router:
     async def _call(self, search: _Search, host: HostInfo, request: Activate | AskEntity) -> Reply:
         """Send a request to an entity host. The reply is "moved" if that is gone or unreachable."""
         if self.host is not None and self._is_local(host):
-            return await self.host.take(request, is_for_turn=_asking_entity() is not None)
+            return await self.host.take(request, is_for_turn=asking_entity() is not None)
         reason = "its owner has no `bind`: give that engine system=ActorSystem(bind=...)"
         if host.address is not None:
             call = _ask_host(self._system().ref(host.address), request)
             response = await self._remote_calls.response(host.engine, call)
+            if isinstance(request, AskEntity) and (
+                response is MOVED or type(response) is not Reply
+            ):
+                search.lost.add(host.engine)
             if isinstance(response, Reply):
                 return response
             reason = response.reason
@@ -357,49 +399,60 @@ class Router:
 
     # --- stored messages and histories ---
 
-    async def send(
-        self, name: Name, message: object, message_id: str | None, *, job: str | None = None
-    ) -> None:
+    async def send(self, name: Name, message: object, options: CallOptions) -> None:
         """See `EntityRef.send`."""
-        connection = self.connection
-        data = values.dump(message)
-        used = UsedId(b"" if message_id is None else _digest_of(message), None, job)
-        key = None if message_id is None else name.id_key(message_id)
+        version = options.version or self._versions.get(name.type, 0)
+        stored = Stored(values.dump(message), 0.0, version=version)
+        digest = b"" if options.id is None else _digest_of(message)
+        limit = self.connection.time_limit(options.id) if options.job is None else nullcontext()
         self._sends.note(name)
-        async with connection.time_limit(message_id) if job is None else nullcontext():
-            while True:
-                snapshot = await connection.read([] if key is None else [keys.only(key)])
-                if key is not None and snapshot.rows[0]:
-                    if UsedId.of(snapshot.rows[0][0].value).digest != used.digest:
-                        raise reused(message_id or "")
-                    break
-                row_version = connection.new_row_version()
-                stored = Stored(data, connection.ordered(snapshot.now))
-                rows = entity_layouts.delivery(name, stored, keys.number(row_version))
-                if key is not None:
-                    expires_at = connection.in_seconds(self._engine._retention_s)
-                    rows.append(entity_layouts.id_rows(key, used, expires_at)[1])
-                guard = key or self._new_token(3600.0)
-                is_stored = await connection.write(
-                    Write(guard, ABSENT, row_version, used.packed(), rows)
-                )
-                if is_stored or key is None:
-                    break
-        self._sends.note(name)
+        try:
+            async with limit:
+                await self._store(name, stored, options.id, UsedId(digest, None, options.job))
+        finally:
+            self._note_send(name, stored.sent_at, options)
         if self.host is not None:
             self.host.poll_soon()
+
+    async def _store(
+        self, name: Name, stored: Stored, message_id: str | None, used: UsedId
+    ) -> None:
+        """Give a message its time, and store it unless its id has been used."""
+        connection = self.connection
+        key = None if message_id is None else name.id_key(message_id)
+        while True:
+            snapshot = await connection.read([] if key is None else [keys.only(key)])
+            stored.sent_at = connection.ordered(snapshot.now)
+            if key is not None and snapshot.rows[0]:
+                if UsedId.of(snapshot.rows[0][0].value).digest != used.digest:
+                    raise reused(message_id or "")
+                return
+            row_version = connection.new_row_version()
+            rows = []
+            if key is not None and message_id is not None:
+                expires_at = connection.in_seconds(self._engine._retention_s)
+                rows.append(entity_layouts.id_rows(key, used, expires_at)[1])
+                stored.id = [*SendId(message_id, used.digest, used.job, expires_at)]
+            rows += entity_layouts.delivery(name, stored, keys.number(row_version))
+            write = Write(key or self._new_token(3600.0), ABSENT, row_version, used.packed(), rows)
+            if await connection.write(write) or key is None:
+                return
+
+    def _note_send(self, name: Name, sent_at: float, options: CallOptions) -> None:
+        self._sends.note(name)
+        for sent in options.sent:
+            sent.note(sent_at)
+        sender = asking_entity()
+        if sender is not None and self.host is not None and (own := self.host.find(sender)):
+            own.note_send(name, sent_at)
 
     async def history(self, name: Name, after: int) -> AsyncIterator[tuple[int, Any]]:
         """See `EntityRef.history`."""
         prefix = name.history
         newest = None
         while newest is None or after < newest:
-            page = Range(
-                prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), _HISTORY_PAGE
-            )
-            last = keys.under(prefix, 1)._replace(reverse=True)
             async with self.connection.time_limit():
-                rows, last_rows = (await self.connection.read([page, last])).rows
+                rows, last_rows = await read_events(self.connection, name, after, _HISTORY_PAGE)
             if not rows:
                 return
             newest = newest or int.from_bytes(last_rows[0].key[len(prefix) :])
@@ -422,12 +475,6 @@ def _deadlock_of_hooks(asked: Name) -> Reply:
     error = AskDeadlock(asked, "from stopped()")
     error.args = (f"stopped() cannot ask {asked}: their asks form a cycle during a passivation",)
     return failed(error)
-
-
-def _asking_entity() -> Name | None:
-    """Return the entity whose handler or hook is running in this context."""
-    turn = current_turn.get()
-    return turn.entity if turn is not None and turn.is_open else None
 
 
 def client_system() -> ActorSystem:

@@ -1,23 +1,111 @@
-"""Remembers to which entities an engine has sent messages, so that later asks wait for those."""
+"""Remembers sends, so that later asks come after them. Only such an ask has the inbox read."""
 
 from __future__ import annotations
 
 import threading
 from contextvars import ContextVar
+from typing import NamedTuple
 
 from holon_actors.durable.rows import Name
 
-__all__ = ["RecentSends"]
+__all__ = ["OwnSends", "RecentSends", "SendMark", "Sent", "marks_of_task", "start_send_of_task"]
 
 _REMEMBERED = 10_000
 _ENGINES_REMEMBERED = 8  # for one task
+_OWN_REMEMBERED = 32  # entities, for one task or entity
 
-# Those of the engines through which the current task has sent.
-_used: ContextVar[tuple[RecentSends, ...]] = ContextVar("holon_entity_sends", default=())
+
+class Sent:
+    """Sends of one caller. `until` is the time of the last one, by the store's clock."""
+
+    __slots__ = ("count", "followed", "in_flight", "merged_into", "until")
+
+    def __init__(self, until: float = 0.0) -> None:
+        self.until = until
+        self.count = 0
+        self.in_flight = 0
+        self.followed: set[Name] = set()  # the entities that have replied since
+        self.merged_into: Sent | None = None
+
+    def note(self, sent_at: float) -> None:
+        """Note a message that may be stored."""
+        self.until = max(self.until, sent_at)
+        self.count += 1
+        self.followed.clear()
+        if self.merged_into is not None:
+            self.merged_into.note(sent_at)
+
+
+class SendMark(NamedTuple):
+    """The sends that an ask comes after."""
+
+    sent: Sent
+    until: float
+    sends: int
+
+    def note_reply(self, name: Name) -> None:
+        """Note that the ask has got its reply."""
+        if self.sent.count == self.sends and len(self.sent.followed) < _REMEMBERED:
+            self.sent.followed.add(name)
+
+
+class OwnSends(NamedTuple):
+    """The sends of one task or entity. A task inherits those that its parent has started."""
+
+    by_name: dict[Name, Sent]  # never changed
+    others: Sent
+
+    def mark(self, name: Name) -> SendMark | None:
+        """Return the sends that an ask has to come after, if there are any."""
+        sent = self.by_name.get(name, self.others)
+        if not sent.until or name in sent.followed:
+            return None
+        return SendMark(sent, sent.until, sent.count)
+
+    def with_send(self, name: Name) -> tuple[OwnSends, Sent]:
+        """Return these sends and a further one, and where to note its time."""
+        sent = self.by_name.get(name)
+        if sent is not None and sent.in_flight:
+            return self, sent
+        earlier = self.mark(name)
+        by_name = {key: value for key, value in self.by_name.items() if key != name}
+        sent = by_name[name] = Sent(0.0 if earlier is None else earlier.until)
+        if len(by_name) > _OWN_REMEMBERED:
+            oldest = by_name.pop(oldest_name := next(iter(by_name)))
+            oldest.merged_into = self.others
+            if oldest_name not in oldest.followed:
+                self.others.note(oldest.until)
+        return OwnSends(by_name, self.others), sent
+
+
+# By the id of the engine for whose asks they count, or None for all.
+_of_task: ContextVar[dict[int | None, OwnSends] | None] = ContextVar("holon_sends", default=None)
+
+
+def start_send_of_task(name: Name, engine: object = None) -> Sent:
+    """Note that the current task starts a send, for its asks through one engine or through any.
+    Decrease `in_flight` when it has ended.
+    """
+    key = None if engine is None else id(engine)
+    by_engine = dict(_of_task.get() or {})
+    by_engine[key], sent = by_engine.pop(key, OwnSends({}, Sent())).with_send(name)
+    if len(by_engine) > _ENGINES_REMEMBERED:
+        del by_engine[next(each for each in by_engine if each is not None)]
+    _of_task.set(by_engine)
+    sent.in_flight += 1
+    return sent
+
+
+def marks_of_task(name: Name, engine: object) -> list[SendMark]:
+    """Return the sends of the current task that an ask through an engine has to come after."""
+    if (by_engine := _of_task.get()) is None:
+        return []
+    found = (by_engine[key].mark(name) for key in (None, id(engine)) if key in by_engine)
+    return [mark for mark in found if mark is not None]
 
 
 class RecentSends:
-    """Only an ask that follows a send has to check the inbox, which costs a read."""
+    """The entities to which any task has sent through one engine."""
 
     def __init__(self) -> None:
         # The number of the last send, or None once an ask has followed it.
@@ -28,8 +116,6 @@ class RecentSends:
 
     def note(self, name: Name) -> None:
         """Note a send."""
-        if self not in (used := _used.get()):
-            _used.set((self, *used)[:_ENGINES_REMEMBERED])
         with self._lock:
             self._count += 1
             self._remember(name, self._count)
@@ -43,11 +129,6 @@ class RecentSends:
     def mark(self, name: Name) -> int | None:
         """Return None if an ask need not check the inbox, and else a mark for `handled`."""
         return self._last.get(name, self._forgotten)
-
-    def by_others(self, name: Name) -> bool:
-        """Return whether the current task may have sent to an entity through another engine."""
-        used = _used.get()
-        return bool(used) and any(each is not self and each.mark(name) is not None for each in used)
 
     def handled(self, name: Name, mark: int) -> None:
         """Note that an ask with this mark has got its reply."""

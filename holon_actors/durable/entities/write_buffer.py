@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from heapq import heapify, heappop, heappush
 from math import floor
+from typing import Any
 
 from holon_actors.durable.entities.effects import Effects
 from holon_actors.durable.rows import (
@@ -38,6 +39,7 @@ class WriteBuffer:
         row_version: int,
         reminders: Iterable[Reminder],
         new_row_version: Callable[[], int],
+        last_deleted_event: int = 0,
     ) -> None:
         self.head = head
         self.name = Name(head.type, head.key)
@@ -53,6 +55,7 @@ class WriteBuffer:
         self._new_row_version = new_row_version
         self._rows: dict[bytes, bytes | None] = {}
         self._clears_history = False
+        self._last_deleted_event = last_deleted_event
         self._indexed = {} if row_version == ABSENT else self._index_rows()
 
     def put(self, key: bytes, value: bytes | None) -> None:
@@ -65,6 +68,13 @@ class WriteBuffer:
         self.head.owner = engine
         self.head.activation = self._new_row_version() if engine else 0
         self.is_changed = True
+
+    def release(self, wanted: list[Any] | None) -> None:
+        """Release the entity. With `wanted`, a host that fits activates it at once."""
+        self.own(None)
+        self.head.wanted = wanted
+        if wanted is not None:
+            self.put_inbox_marker()
 
     # --- turns ---
 
@@ -81,9 +91,9 @@ class WriteBuffer:
     def apply(self, effects: Effects, now: float, latest: float) -> None:
         """Apply the effects of a turn. The store's time is between `now` and `latest`."""
         head = self.head
-        for to, data in effects.messages:
+        for to, data, version in effects.messages:
             head.sent_at = max(now, head.sent_at + 2e-6)
-            message = Stored(data, head.sent_at, [*self.name])
+            message = Stored(data, head.sent_at, [*self.name], version=version)
             self._put_all(entity_layouts.delivery(to, message, self._unique()))
         self.submitted = []
         for job in effects.jobs:
@@ -97,7 +107,7 @@ class WriteBuffer:
             self._delete()
             return
         for data in effects.events:
-            head.events += 1
+            head.events = (head.events or self._last_deleted_event) + 1
             self.put(self.name.history + keys.number(head.events), data)
         for name, new in effects.reminders.items():
             if new is None:
@@ -109,16 +119,27 @@ class WriteBuffer:
             self._plan_wake()
 
     def _delete(self) -> None:
-        history = self.name.history
         self.set_state(b"", 0)
-        self._rows = {
-            key: value for key, value in self._rows.items() if not key.startswith(history)
-        }
-        self._clears_history |= self.head.events > 0
-        self.head.events = 0
+        if self.head.events:
+            self._delete_history()
         for name in tuple(self.reminders):
             self._set_reminder(name, None)
         self._plan_wake()
+
+    def _delete_history(self) -> None:
+        """Later events continue its numbers, or a reader who follows them would miss some."""
+        name = self.name
+        last = self.head.events
+        self._rows = {
+            key: value for key, value in self._rows.items() if not key.startswith(name.history)
+        }
+        if last - self._last_deleted_event > entity_layouts.CLEARED_EVENTS_MAX:
+            self.put(name.deleted_history, pack(*name, last))
+        else:
+            self._clears_history = True
+        self.put(name.last_deleted_event, pack(last))
+        self._last_deleted_event = last
+        self.head.events = 0
 
     def _put_all(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         for key, value in rows:
@@ -180,6 +201,7 @@ class WriteBuffer:
         self.head.failure = None
         if reminder is None:
             self.put(key, None)
+            self.put(entity_layouts.marker_of(self.name, key), None)
         elif reminder.every_s is None:
             self._set_reminder(reminder.name, None)
         else:

@@ -1,9 +1,8 @@
 """Finds the job whose own code crashes the process, among all that were in memory at the time.
 
-A job counts the crashes of its owners until its code has got past the place where it was. From the
-second one on, such jobs run their code one at a time, and each commits beforehand that it does. So
-a crash is blamed on one job at most, and only while its code runs or replays. Other jobs, and these
-once they have got past that place, make no further commit.
+A job counts the crashes of its owners until its code has got past the place where it was. See
+`claiming.crashed_code` for what follows. A crash is blamed on a job only while its code runs or
+replays. Other jobs, and these once they have got past that place, make no further commit.
 """
 
 from __future__ import annotations
@@ -11,21 +10,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 
-from holon_actors.durable.claiming import Release
+from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES, Release
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.replay import Limit, Pause
+from holon_actors.durable.replay import Pause
 from holon_actors.durable.rows import Record
 
 __all__ = ["CrashGuard"]
-
-_CRASHES_TO_ISOLATE = 2
-_CRASHED_JOBS = Limit("crashed jobs", 1, "jobs that were in memory during crashes")
-# By the number of crashes that it was blamed for: how long a job waits before its code runs. They
-# differ, so that crashes with another cause do not hit the same moment again, and are shorter than
-# those of steps, which would be blamed too. After the last one, the job pauses.
-_DELAYS_S = (0.0, 0.1, 0.6)
 
 
 class CrashGuard:
@@ -50,7 +42,7 @@ class CrashGuard:
 
     def pause(self) -> Pause | None:
         """Return the pause of a job whose code must not run again."""
-        if self._head.code_crashes < len(_DELAYS_S):
+        if self._head.code_crashes < POISON_BLAMES:
             return None
         detail = (
             f"its own code, outside of any step, was running during {self._head.code_crashes}"
@@ -61,7 +53,7 @@ class CrashGuard:
 
     def may_advance(self, operations: Operations) -> bool:
         """Return whether the job may advance now. If not, prepare for that."""
-        if self._may_run or self._head.crashes < _CRASHES_TO_ISOLATE:
+        if self._may_run or self._head.crashes < CRASHES_TO_ISOLATE:
             return True
         if self._entering is None:
             if self._has_replayed and not operations.results:
@@ -71,9 +63,7 @@ class CrashGuard:
 
     async def _enter(self) -> None:
         head = self._head
-        await asyncio.sleep(_DELAYS_S[head.code_crashes])
-        limits = self._services.steps.limits
-        self._release = await limits.acquire(_CRASHED_JOBS, -head.code_crashes, None)
+        self._release = await self._services.crashed_code.enter(head.code_crashes)
         head.code_crashes += 1
         self._journal.rows.is_changed = True
         is_durable = self._journal.durable()

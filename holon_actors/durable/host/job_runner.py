@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from holon_actors.durable.claiming import (
     Capacity,
+    CrashedCode,
     HeldJobs,
     Leases,
     NextJobs,
@@ -75,6 +76,7 @@ class JobRunner:
         self.runs: dict[str, JobRun] = {}
         self.on_unloaded: Callable[[Head, Outcome | None], None] = lambda head, outcome: None
         self.report = Report()
+        self.crashed_code = CrashedCode()
         self.tasks = BackgroundTasks(connection.loop, context, self.id)
         self.time_slice = TimeSlice(connection.loop, connection.local_time, context)
         self.leases = Leases(
@@ -99,6 +101,7 @@ class JobRunner:
             leases=self.leases,
             capacity=self.capacity,
             steps=steps,
+            crashed_code=self.crashed_code,
             held_jobs=HeldJobs(registry, self.leases, self.capacity, steps.limits),
             report=self.report,
             retention_s=retention_s,

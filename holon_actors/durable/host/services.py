@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextvars import Context
 from dataclasses import dataclass
 
-from holon_actors.durable.claiming import Capacity, HeldJobs, Leases
+from holon_actors.durable.claiming import Capacity, CrashedCode, HeldJobs, Leases
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
@@ -28,6 +28,7 @@ class JobServices:
     leases: Leases
     capacity: Capacity
     steps: StepSlots
+    crashed_code: CrashedCode
     held_jobs: HeldJobs
     report: Report
     retention_s: float

@@ -4,11 +4,13 @@ H TYPE KEY            the entity's row: owner and state. It guards every turn's 
 S TYPE KEY            a state that is too large to be in the entity's row
 R TYPE KEY NAME       reminders
 E TYPE KEY NUMBER     the history
+N TYPE KEY            the number of the last event that `delete()` has removed
+C TYPE KEY            that number again, while the events of a long history are being deleted
 I TYPE KEY TIME ...   the inbox: stored messages
 W TYPE TIME ...       timer rows of reminders and retries, and (at time 0) inbox markers
 K TYPE KEY ID         the ids of asks and sends, with their replies
 X TIME ...            when those expire
-A TIME ...            asks and sends without an id, until their caller has timed out
+A TIME ...            asks and sends without an id, until their caller has timed out; crashes
 J TIME ...            the outbox: jobs that turns have submitted, and that are not created yet
 O ENGINE TYPE KEY     rows that exist only because an engine has activated their entity
 D TIME ...            dead letters
@@ -23,11 +25,14 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Layout, pack
 
 DEAD_LETTERS = b"D"
+DELETED_HISTORIES = b"C"
 EMPTY_HEADS = b"O"
 HEADS = b"H"
 ID_EXPIRIES = b"X"
 MARKS = b"A"
 OUTBOX = b"J"
+
+CLEARED_EVENTS_MAX = 1_000  # in one write
 
 
 class Name(NamedTuple):
@@ -61,6 +66,16 @@ class Name(NamedTuple):
         return self.under(b"E")
 
     @property
+    def last_deleted_event(self) -> bytes:
+        """The key of the number behind which a new history continues."""
+        return self.under(b"N")
+
+    @property
+    def deleted_history(self) -> bytes:
+        """The key of the number up to which the stored events count as deleted."""
+        return self.under(DELETED_HISTORIES)
+
+    @property
     def inbox(self) -> bytes:
         """The prefix of the stored messages."""
         return self.under(b"I")
@@ -85,15 +100,37 @@ def inbox_markers(entity_type: str) -> bytes:
     return timers(entity_type) + keys.time(0)
 
 
+def markers_of(name: Name) -> bytes:
+    """Return the prefix of the markers of one entity's messages, which a poll can skip together.
+    Other markers have only a random number behind `inbox_markers`.
+    """
+    return inbox_markers(name.type) + b"\xff" + keys.text(name.key)
+
+
+def marker_of(name: Name, message_key: bytes) -> bytes:
+    """Return the key of the marker that is put and deleted with a message."""
+    return markers_of(name) + message_key[len(name.inbox) :]
+
+
+def blames_of_ask(token: bytes) -> bytes:
+    """Return the key of the number of crashes that an ask is blamed for."""
+    return token + b"!"
+
+
+def id_expiry(key: bytes, expires_at: float) -> bytes:
+    """Return the key of the row that has the row of an id deleted."""
+    return ID_EXPIRIES + keys.time(expires_at) + key
+
+
 def delivery(to: Name, message: Stored, unique: bytes) -> list[tuple[bytes, bytes]]:
     """Return the rows that put a message into an entity's inbox."""
     key = to.inbox + keys.time(message.sent_at) + unique
-    return [(key, message.packed()), (inbox_markers(to.type) + unique, pack(to.key))]
+    return [(key, message.packed()), (marker_of(to, key), pack(to.key))]
 
 
 def id_rows(key: bytes, used: UsedId, expires_at: float) -> list[tuple[bytes, bytes]]:
     """Return the row of an id, and the one that has it deleted."""
-    return [(key, used.packed()), (ID_EXPIRIES + keys.time(expires_at) + key, pack(used.job))]
+    return [(key, used.packed()), (id_expiry(key, expires_at), pack(used.job))]
 
 
 @dataclass(slots=True)
@@ -112,11 +149,24 @@ class EntityHead(Layout):
     # The message or reminder that has failed, and comes before all others: the key of its row, the
     # attempts so far, the time of the next one, and the error.
     failure: list[Any] | None = None
+    crashes: int = 0  # in a row, if the owner crashes before it gets past its stored work
+    blamed: list[Any] | None = None  # the key of a message or reminder, and its number of crashes
+    wanted: list[Any] | None = None  # of the next owner, see `placement.Wanted`
 
     @property
     def is_empty(self) -> bool:
         """True if the row holds nothing but the entity's owner."""
-        return not (self.version or self.events or self.failure) and self.wake_at is None
+        has_notes = self.failure or self.crashes or self.wanted
+        return not (self.version or self.events or has_notes) and self.wake_at is None
+
+
+class SendId(NamedTuple):
+    """The id of a stored message, and what its sender has written with it."""
+
+    id: str
+    digest: bytes
+    job: str | None
+    expires_at: float | None  # None if the row of its expiry belongs to the entity's host
 
 
 @dataclass(slots=True)
@@ -128,6 +178,8 @@ class Stored(Layout):
     sender: list[str] | None = None  # type and key
     # For a `JobUpdate`: id, status and error. `data` then has the job's result, or is empty.
     update: list[Any] | None = None
+    id: list[Any] | None = None  # a `SendId`
+    version: int = 0  # of the entity's class, in the code of the sender
 
 
 @dataclass(slots=True)
@@ -147,6 +199,7 @@ class UsedId(Layout):
     digest: bytes
     reply: bytes | None  # None for a `send`
     job: str | None = None  # it is retained as long as this job is
+    is_applied: bool = False  # the message of a `send` has been handled
 
 
 @dataclass(slots=True)
@@ -160,13 +213,13 @@ class Submitted(Layout):
 
 @dataclass(slots=True)
 class DeadLetter(Layout):
-    """A stored message or a reminder whose attempts have all failed, or a job whose id was
-    taken.
+    """A stored message or a reminder whose attempts have all failed, an ask that has crashed its
+    hosts, or a job whose id was taken.
     """
 
     type: str
     key: str
-    kind: str  # "message", "reminder" or "job"
+    kind: str  # "message", "reminder", "ask" or "job"
     content: bytes  # a `Stored` row, or for a job a `Submitted` row
     error: bytes
     attempts: int

@@ -1,0 +1,46 @@
+"""The ids that one activation has used, as far as a read of the store may have missed them."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+
+from holon_actors.durable.entities.commits import Commits
+from holon_actors.durable.rows import UsedId
+from holon_actors.serving.errors import KeyReused
+from holon_actors.storage.store import Row
+
+__all__ = ["UsedIds", "reused"]
+
+
+def reused(message_id: str, use: str = "another message") -> KeyReused:
+    """Return the error for an id that belongs to another message."""
+    error = KeyReused(message_id)
+    error.args = (f"the id {message_id!r} was used for {use}",)
+    return error
+
+
+class UsedIds:
+    """Keeps each id until its write is committed, and the asks that had arrived by then are
+    handled. `last_ask` returns the number of the last ask that has arrived.
+    """
+
+    def __init__(self, commits: Commits, last_ask: Callable[[], int]) -> None:
+        self._commits = commits
+        self._last_ask = last_ask
+        self._ids: dict[bytes, UsedId] = {}
+        self._committed: deque[tuple[int, bytes]] = deque()
+
+    def add(self, key: bytes, used: UsedId) -> None:
+        """Note an id whose row is in the write buffer."""
+        self._ids[key] = used
+        self._commits.after_commit(lambda _: self._committed.append((self._last_ask(), key)))
+
+    def forget_before(self, next_ask: int) -> None:
+        """Forget the ids that the reads of this ask and of all later ones have."""
+        while self._committed and self._committed[0][0] < next_ask:
+            self._ids.pop(self._committed.popleft()[1], None)
+
+    def find(self, key: bytes, rows: Sequence[Row]) -> UsedId | None:
+        """Return the use of an id, given the result of reading its row."""
+        return self._ids.get(key) or (UsedId.of(rows[0].value) if rows else None)
