@@ -47,7 +47,11 @@ def _claiming(store: str, title: str) -> tuple[Work, ...]:
 
     def entrant(size: int, system: str = OURS, *options: str) -> Entrant:
         return Entrant(
-            system=system, worker="durable_claiming", size=size, options=(*options, *needs)
+            system=system,
+            worker="durable_claiming",
+            size=size,
+            options=(*options, *needs),
+            timeout_s=900.0,  # most of it fills the store
         )
 
     return (

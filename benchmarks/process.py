@@ -15,14 +15,13 @@ from pathlib import Path
 from benchmarks.work import Entrant
 
 ROOT = Path(__file__).resolve().parent.parent
-TIMEOUT_S = 180.0
 
 
 class MeasurementFailed(Exception):
     """A worker ended without a value. The message is the end of what it said."""
 
 
-def measure(work: str, entrant: Entrant, size: int, timeout_s: float = TIMEOUT_S) -> float:
+def measure(work: str, entrant: Entrant, size: int, timeout_s: float | None = None) -> float:
     """Run one worker once.
 
     Returns:
@@ -33,7 +32,7 @@ def measure(work: str, entrant: Entrant, size: int, timeout_s: float = TIMEOUT_S
     """
     module = f"benchmarks.workers.{entrant.worker}"
     command = [sys.executable, "-m", module, work, str(size), *entrant.options]
-    output, errors, code = _run(command, timeout_s)
+    output, errors, code = _run(command, timeout_s or entrant.timeout_s)
     if code != 0:
         raise MeasurementFailed(_tail(errors) or f"exit code {code}")
     return value_of(output)

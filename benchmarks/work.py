@@ -18,6 +18,7 @@ class Entrant:
     worker: str  # module of benchmarks.workers
     size: int  # messages, actors, leaves or runs: about a second of work for this system
     options: tuple[str, ...] = ()  # passed to the worker after work and size
+    timeout_s: float = 180.0  # of one run
     tuned: bool = False  # Holon with other settings: it gets its own row, and no target
 
     @property

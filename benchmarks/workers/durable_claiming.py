@@ -19,6 +19,7 @@ from benchmarks.workers._serve import on_loop, options, serve
 from benchmarks.workers.durable_steps import new_store
 from holon_actors import flow
 from holon_actors.durable import DurableEngine
+from holon_actors.durable.rows import keys
 
 MEASURED = 5_000  # jobs
 
@@ -54,20 +55,23 @@ async def other_key(kind: str, jobs: int) -> float:
 async def with_keys(kind: str, jobs: int) -> float:
     """Jobs per second, once every queue has its turn."""
     runs: asyncio.Queue[None] = asyncio.Queue()
+    has_turns = asyncio.Event()
 
     @flow
     async def work(number: int) -> None:
+        await has_turns.wait()
         runs.put_nowait(None)
 
-    measured = min(MEASURED, jobs // 4)
-    keys = 10 if "few" in options() else jobs
+    measured = min(MEASURED, jobs // 2)
+    key_count = 10 if "few" in options() else jobs
     with new_store(kind) as url:
-        await _fill(url, jobs, lambda number: f"key-{number % keys}")
-        async with DurableEngine(url, [work]):
-            for _ in range(jobs // 2):
-                await runs.get()
+        await _fill(url, jobs, lambda number: f"key-{number % key_count}")
+        async with DurableEngine(url, [work]) as engine:
+            while (await engine._store.read([keys.under(keys.NOTICES, 1)])).rows[0]:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+            has_turns.set()
             began = perf_counter()
-            for _ in range(measured + runs.qsize()):
+            for _ in range(measured):
                 await runs.get()
             return measured / (perf_counter() - began)
 
