@@ -266,13 +266,11 @@ class Asks:
             self.send_reply(turn, MOVED)
 
     def _reply(self, turn: Turn, reply: Reply) -> None:
-        self._activation.commits.after_commit(
-            lambda is_owner: self.send_reply(turn, reply if is_owner else MOVED)
-        )
+        self._activation.commits.after_commit(partial(self.send_reply, turn, reply))
 
-    def send_reply(self, turn: Turn, reply: Reply) -> None:
+    def send_reply(self, turn: Turn, reply: Reply, is_owner: bool = True) -> None:
         """Reply to all attempts of an ask."""
         self.by_token.pop(turn.ask.token, None)
         for future in turn.waiting:
             if not future.done():
-                future.set_result(reply)
+                future.set_result(reply if is_owner else MOVED)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from math import inf
-from typing import Any, Literal, NamedTuple, Protocol, TypeVar, get_args, get_origin, overload
+from typing import Any, Literal, Protocol, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import ActorSystem, Request, register_message
 from holon_actors.durable.client import JobStore, check_id
@@ -46,7 +46,8 @@ class _Default(float):
 ASK_TIMEOUT_S: float = _Default(30.0)
 
 
-class CallOptions(NamedTuple):
+@dataclass(slots=True)
+class CallOptions:
     """What an ask or a send has besides its message."""
 
     id: str | None
@@ -69,7 +70,7 @@ class Calls(Protocol):
     def connection(self) -> StoreConnection:
         """The store connection of that event loop."""
 
-    async def ask(self, name: Name, message: object, options: CallOptions) -> Any:
+    def ask(self, name: Name, message: object, options: CallOptions) -> Coroutine[Any, Any, Any]:
         """See `EntityRef.ask`."""
 
     async def send(self, name: Name, message: object, options: CallOptions) -> None:
@@ -192,13 +193,15 @@ class EntityRef:
             message_id = checked_text("ask(id)", message_id)
         allow_reply(message.__class__)
         name = Name(self.type, self.key)
-        is_step = isinstance(active_probe.get(), Recorder)
-        limit_s: Any = None if is_step and is_default else timeout_s
-        after = marks_of_task(name, self._known_engine)
-        options = CallOptions(message_id, self._version, limit_s, sender, after)
-        if is_step:
+        engine = self._known_engine
+        limit_s: Any = timeout_s
+        options = CallOptions(
+            message_id, self._version, limit_s, sender, marks_of_task(name, engine)
+        )
+        if isinstance(active_probe.get(), Recorder):
+            options.timeout_s = None if is_default else limit_s
             return self._as_step("ask", message, options)
-        return _routed(self._engine, "ask", name, message, options)
+        return _routed(engine or self._engine, "ask", name, message, options)
 
     # Not `async def`, so that the caller's task learns of a send that `gather` runs in another one.
     def send(self, message: object, id: str | None = None) -> Coroutine[Any, Any, None]:  # noqa: A002
@@ -346,7 +349,7 @@ def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
         step = current_step.get()
         assert step is not None
         router = ref._engine._entities.router
-        options = given._replace(id=given.id or step.key, job=step.job_id)
+        options = replace(given, id=given.id or step.key, job=step.job_id)
         return await getattr(router, verb)(ref._name, message, options)
 
     made: Flow[Any, Any] = flow(run, name=f"{entity_type}.{verb}", isolation="loop")

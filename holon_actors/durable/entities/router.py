@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import weakref
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Coroutine, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from hashlib import blake2b
@@ -128,9 +128,16 @@ class Router:
 
     # --- asks ---
 
-    async def ask(self, name: Name, message: object, options: CallOptions) -> Any:
+    def ask(self, name: Name, message: object, options: CallOptions) -> Coroutine[Any, Any, Any]:
         """See `EntityRef.ask`."""
-        asking = asking_entity()
+        if (asking := asking_entity()) is None:
+            return self._ask(name, message, options, options.after)
+        return self._ask_for(asking, name, message, options)
+
+    async def _ask_for(
+        self, asking: Name, name: Name, message: object, options: CallOptions
+    ) -> Any:
+        """Ask in a handler or a hook of an entity."""
         if asking == name:
             deadlock = AskDeadlock(name, type(message).__name__)
             deadlock.args = (
@@ -138,7 +145,7 @@ class Router:
             )
             raise deadlock
         marks = [*options.after]
-        if asking is None or (host := self.host) is None:
+        if (host := self.host) is None:
             return await self._ask(name, message, options, marks)
         if (own := host.find(asking)) is not None and (mark := own.sends.mark(name)) is not None:
             marks.append(mark)
@@ -151,7 +158,7 @@ class Router:
                 del host.asking[asking]
 
     async def _ask(
-        self, name: Name, message: object, options: CallOptions, marks: list[SendMark]
+        self, name: Name, message: object, options: CallOptions, marks: Sequence[SendMark]
     ) -> Any:
         """Ask, after the caller's own sends in `marks`."""
         timeout_s = options.timeout_s
