@@ -9,13 +9,11 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
     asynccontextmanager,
-    contextmanager,
     nullcontext,
 )
 from dataclasses import dataclass, fields
@@ -27,6 +25,8 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options.configuration import config_option, option
 from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
+from holon_actors.cli.servers.logs import LOG_OPTIONS, server_logging
+from holon_actors.cli.servers.traces import TRACE_OPTIONS, exported_traces
 from holon_actors.serving.health import HealthServer
 from holon_actors.serving.lifecycle import STARTING
 
@@ -45,7 +45,6 @@ __all__ = [
 
 F = TypeVar("F", bound=Callable[..., Any])
 LAST_GRACE_S = 1.0
-LEVELS = ("debug", "info", "warning", "error")
 
 _logger = logging.getLogger("holon_actors")
 
@@ -118,20 +117,7 @@ def serving_options(function: F) -> F:
             help="Serve /healthz, /readyz and /metrics on this port, without authentication. HOST "
             "defaults to loopback; use 0.0.0.0:PORT for probes from other machines.",
         ),
-        option(
-            "--log-level",
-            type=click.Choice(LEVELS),
-            default="warning",
-            show_default=True,
-            help="Minimum level of the messages logged to stderr.",
-        ),
-        option(
-            "--log-format",
-            type=click.Choice(("text", "json")),
-            default="text",
-            show_default=True,
-            help="Format of the log messages.",
-        ),
+        *LOG_OPTIONS,
         option(
             "--drain-timeout",
             type=DURATION,
@@ -140,19 +126,7 @@ def serving_options(function: F) -> F:
             metavar="DURATION",
             help="Time that work in flight gets to finish after SIGTERM.",
         ),
-        option(
-            "--traces",
-            metavar="URL",
-            help="Send traces to the OTLP collector at this URL, such as http://127.0.0.1:4318.",
-        ),
-        option(
-            "--trace-sample",
-            type=click.FloatRange(0, 1),
-            default=0.01,
-            show_default=True,
-            metavar="SHARE",
-            help="Fraction of traces to record, from 0 to 1.",
-        ),
+        *TRACE_OPTIONS,
         config_option,
         json_option,
         debug_option,
@@ -175,7 +149,7 @@ def serve(
     """
     if options.dashboard is not None:
         options.dashboard.check()
-    with _logging(options):
+    with server_logging(options):
         notice, loop = "" if describe is None else "draining", _uvloop() if uvloop else None
         abandoned, health = run_interruptible(
             _serve(make, options, describe), notice, loop, is_supervised=describe is None
@@ -218,7 +192,7 @@ async def _serve(
     probed = _Probed(made)
     async with _health(probed, options.health) as health, made as server, AsyncExitStack() as stack:
         try:  # the server accepts work from here on
-            await stack.enter_async_context(_traces(server, options))
+            await stack.enter_async_context(exported_traces(server.systems, options))
             dashboard = await stack.enter_async_context(_dashboard(server, options.dashboard))
             probed.server = server
             if describe is not None and (started := describe(server)) is not None:
@@ -272,25 +246,6 @@ def _dashboard(
 
 
 @asynccontextmanager
-async def _traces(server: Server, options: ServingOptions) -> AsyncIterator[None]:
-    """Send the traces of a server to a collector during the block, if they are wanted."""
-    systems = server.systems
-    if options.traces is None or not systems:
-        yield
-        return
-    from holon_actors.viz import TraceRecorder  # noqa: PLC0415  # rarely wanted
-
-    recorder = TraceRecorder(
-        *systems, sample=options.trace_sample, otlp=options.traces, service=options.service
-    )
-    recorder.start()
-    try:
-        yield
-    finally:
-        await asyncio.to_thread(recorder.stop)
-
-
-@asynccontextmanager
 async def _health(probed: _Probed, address: tuple[str, int] | None) -> AsyncIterator[str | None]:
     """Serve the health pages during the block. Yields their URL."""
     if address is None:
@@ -305,62 +260,3 @@ async def _health(probed: _Probed, address: tuple[str, int] | None) -> AsyncIter
         yield health.url
     finally:
         health.close()
-
-
-@contextmanager
-def _logging(options: ServingOptions) -> Iterator[None]:
-    """Log to stderr, unless the flow file has set up logging by itself."""
-    root = logging.getLogger()
-    if root.handlers:
-        yield
-        return
-    handler = logging.StreamHandler()
-    json_wanted = options.log_format == "json"
-    handler.setFormatter(_JsonLines() if json_wanted else _Text(_TEXT_FORMAT))
-    level = root.level
-    wanted = logging.getLevelNamesMapping()[options.log_level.upper()]
-    root.setLevel(min(wanted, logging.INFO) if options.captures_info else wanted)
-    if root.level < wanted:
-        handler.addFilter(lambda record: record.levelno >= wanted or _has_own_level(record.name))
-    root.addHandler(handler)
-    try:
-        yield
-    finally:
-        root.removeHandler(handler)
-        root.setLevel(level)
-
-
-def _has_own_level(name: str) -> bool:
-    """Return whether the program has set the level of a logger, or of one above it."""
-    logger: logging.Logger | None = logging.getLogger(name)
-    while logger is not None and logger is not logging.root:
-        if logger.level:
-            return True
-        logger = logger.parent
-    return False
-
-
-_TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
-
-
-class _Text(logging.Formatter):
-    """Indents all lines of a record but the first, so that no text in it looks like a record."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        return "\n  ".join(super().format(record).splitlines())
-
-
-class _JsonLines(logging.Formatter):
-    """Formats log records as JSON Lines, with the time in UTC."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        at = time.gmtime(record.created)
-        line = {
-            "time": f"{time.strftime('%Y-%m-%dT%H:%M:%S', at)}.{int(record.msecs):03d}Z",
-            "level": record.levelname.lower(),
-            "logger": record.name,
-            "message": record.getMessage(),
-        }
-        if record.exc_info:
-            line["traceback"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=False)
