@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import logging
+import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -16,7 +17,7 @@ from holon_actors.cli.options.configuration import option
 if TYPE_CHECKING:
     from holon_actors.cli.servers.serving import ServingOptions
 
-__all__ = ["LOG_OPTIONS", "server_logging"]
+__all__ = ["LOG_OPTIONS", "notice", "server_logging"]
 
 LEVELS = ("debug", "info", "warning", "error")
 
@@ -38,9 +39,24 @@ LOG_OPTIONS: tuple[Callable[[Any], Any], ...] = (
 )
 
 
+# The format of this process's stderr. Threads and signal handlers have no click context.
+_stderr_format = "text"
+
+
+def notice(text: str) -> None:
+    """Write a line for the operator to stderr, whatever the log level. Never raises."""
+    if _stderr_format == "json":
+        text = _JsonLines().format(logging.LogRecord("holon", logging.INFO, "", 0, text, (), None))
+    with suppress(OSError, ValueError, RuntimeError, AttributeError):
+        sys.stderr.write(f"{text}\n")
+        sys.stderr.flush()
+
+
 @contextmanager
 def server_logging(options: ServingOptions) -> Iterator[None]:
     """Log to stderr, unless the flow file has set up logging by itself."""
+    global _stderr_format
+    _stderr_format = options.log_format
     root = logging.getLogger()
     if root.handlers:
         yield
