@@ -9,10 +9,11 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection
 
+from holon_actors.errors import ConfigError
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.http.messages import Request, Response
 
-__all__ = ["TRACE_ID", "with_access_log", "with_cors"]
+__all__ = ["TRACE_ID", "AnswerRequest", "with_access_log", "with_cors"]
 
 AnswerRequest = Callable[[Request], Awaitable[Response]]
 TRACE_ID = "X-Trace-Id"
@@ -21,10 +22,17 @@ _EXPOSED = f"Content-Disposition, ETag, Location, Retry-After, {TRACE_ID}"
 _log = logging.getLogger("holon_actors.access")
 
 
-def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
-    """Let pages from other origins call the flows. `"*"` is any."""
-
-    known = {origins} if isinstance(origins, str) else frozenset(origins)
+def with_cors(
+    answer: AnswerRequest, origins: Collection[str], *, credentials: bool = False
+) -> AnswerRequest:
+    """Let pages from other origins call the flows, with `credentials` also with their cookies.
+    `"*"` is any origin. Raises `ConfigError` if credentials are not limited to named origins.
+    """
+    known = frozenset([origins] if origins and isinstance(origins, str) else origins or ())
+    if credentials:
+        _check_named(known)
+    if not known:
+        return answer
 
     async def shared(request: Request) -> Response:
         origin = request.headers.get("origin")
@@ -38,6 +46,8 @@ def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
             "Access-Control-Allow-Origin": origin,
             "Access-Control-Expose-Headers": _EXPOSED,
         }
+        if credentials:
+            response.headers["Access-Control-Allow-Credentials"] = "true"
         if is_preflight:
             wanted = request.headers.get("access-control-request-headers", "")
             response.headers |= {
@@ -48,6 +58,18 @@ def with_cors(answer: AnswerRequest, origins: Collection[str]) -> AnswerRequest:
         return response
 
     return shared
+
+
+def _check_named(origins: Collection[str]) -> None:
+    setting = "cors_credentials (--cors-credentials)"
+    if not origins:
+        raise ConfigError(f"{setting} needs the origins that may send cookies, in cors (--cors)")
+    for origin in origins:
+        if "*" in origin or origin.strip().lower() == "null":
+            raise ConfigError(
+                f"{setting} cannot be used with the origin {origin!r}, as any site could then call"
+                " as your users: list each origin, such as https://app.example.com"
+            )
 
 
 def _varied(response: Response) -> Response:

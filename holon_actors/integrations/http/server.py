@@ -18,7 +18,12 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.app import FlowApp
 from holon_actors.integrations.http.asgi_shell import asgi_app
 from holon_actors.integrations.http.body_reading import Limits
-from holon_actors.integrations.http.guards import TRACE_ID, with_access_log, with_cors
+from holon_actors.integrations.http.guards import (
+    TRACE_ID,
+    AnswerRequest,
+    with_access_log,
+    with_cors,
+)
 from holon_actors.integrations.http.jobs import check_routes
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
@@ -77,6 +82,7 @@ class HttpServer(FlowServing):
     - `authenticate`: a function that takes `Credentials`, and returns the identity of the caller or
       raises `Unauthenticated`. It may be async, and may need resources.
     - `cors`: origins whose pages may call the flows, or "*".
+    - `cors_credentials`: those pages may also send cookies. It needs origins other than "*".
     - `root_path`: the path below which a reverse proxy has the server, such as "/api".
     - `trusted_proxies`: the addresses or networks whose forwarded headers count, or "*".
     - `access_log`: log each request to `holon_actors.access`.
@@ -112,6 +118,7 @@ class HttpServer(FlowServing):
         root_path: str = "",
         trusted_proxies: Collection[str] = (),
         store: StoreSetting | None = None,
+        cors_credentials: bool = False,
     ) -> None:
         self.host = host
         self.port = port
@@ -146,18 +153,11 @@ class HttpServer(FlowServing):
         self._shell: Shell | None = None
         self._closes_connections = False
         self._pages = Pages(title, version, self._routes, self._is_guarded, self)
-        self.answer = self._wrapped(cors, access_log, root_path, trusted_proxies)
+        answer = with_cors(self._answer, cors, credentials=cors_credentials)
+        self.answer = _wrapped(answer, access_log, root_path, trusted_proxies)
         self.asgi = asgi_app(self.answer, self._limits, self._rest, self._start_jobs)
 
     # --- requests ---
-
-    def _wrapped(
-        self, cors: Collection[str], access_log: bool, root_path: str, proxies: Collection[str]
-    ) -> Callable[[Request], Awaitable[Response]]:
-        answer = with_cors(self._answer, cors) if cors else self._answer
-        if access_log:
-            answer = with_access_log(answer)
-        return with_proxies(answer, root_path, proxies) if root_path or proxies else answer
 
     async def _answer(self, request: Request) -> Response:
         """Return the response to a request, whichever server has received it."""
@@ -366,6 +366,14 @@ class HttpServer(FlowServing):
         """Stop at the end of an ASGI application. It may be started again, as tests do."""
         await self.stop()
         self._loop = None
+
+
+def _wrapped(
+    answer: AnswerRequest, access_log: bool, root_path: str, proxies: Collection[str]
+) -> AnswerRequest:
+    if access_log:
+        answer = with_access_log(answer)
+    return with_proxies(answer, root_path, proxies) if root_path or proxies else answer
 
 
 def _loop_time() -> float:
