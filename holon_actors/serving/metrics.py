@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.metrics import read_system
 from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
+from holon_actors.telemetry.application_metrics import read_default_registry
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
 __all__ = ["METRICS", "metrics_text", "read_flows", "readings_of"]
@@ -45,6 +46,7 @@ def readings_of(
         found = read_system(system)
         found.drop(*METRICS)  # those of all servers on the system, this one included
         readings.take(found)
+    read_default_registry(readings)
     return readings
 
 

@@ -10,7 +10,7 @@ taken together. Of a metric with `largest`, such as an age, the highest value is
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from operator import add
@@ -51,7 +51,7 @@ class Readings:
 
     def __init__(self) -> None:
         self._values: dict[Metric, dict[tuple[str, ...], Value]] = {}
-        self._texts: list[str] = []
+        self.texts: dict[str, str] = {}  # see `add_texts`
 
     def add(self, metric: Metric, value: Value, *labels: str) -> None:
         """Add a value, with one label for each of `metric.labels`."""
@@ -83,11 +83,13 @@ class Readings:
             self.declare(metric)
             for labels, value in values.items():
                 self.add(metric, value, *labels)
-        self._texts += other._texts
+        self.add_texts(other.texts)
 
-    def add_text(self, text: str) -> None:
-        """Add metrics that exist as text only, such as those of another library."""
-        self._texts.append(text)
+    def add_texts(self, texts: Mapping[str, str]) -> None:
+        """Add metrics that exist as text only, such as those of another library, by name. Of two
+        with one name the first is kept, as Prometheus accepts only one.
+        """
+        self.texts = {**texts, **self.texts}
 
     def __iter__(self) -> Iterator[tuple[Metric, dict[tuple[str, ...], Value]]]:
         """Iterate over the metrics with their values by label."""
@@ -105,7 +107,9 @@ class Readings:
             lines.append(f"# TYPE {metric.name} {metric.kind}")
             for labels, value in values.items():
                 lines += _samples(metric, labels, value)
-        return "\n".join([*lines, ""]) + "".join(self._texts)
+        own = {metric.name for metric in self._values}
+        others = (text for name, text in self.texts.items() if name not in own)
+        return "\n".join([*lines, ""]) + "".join(others)
 
 
 Source: TypeAlias = Callable[[Readings], None]

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Hashable
 from dataclasses import astuple
 from typing import Any
 
+from holon_actors.telemetry.application_metrics import ApplicationTotals
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
 __all__ = ["ProcessMetrics", "packed"]
@@ -16,10 +18,14 @@ RESTARTS = Metric(
 )
 METRICS = (PROCESSES, RESTARTS)
 
+# A metric without values, whose labels are a process id and the application's metrics as text. In
+# this form, a supervisor of 0.2.0 can reload into a later version.
+_APPLICATION = "holon_application"
+
 
 def packed(readings: Readings) -> list[Any]:
     """Return readings as plain values."""
-    return [
+    own = [
         [
             astuple(metric),
             [
@@ -29,6 +35,10 @@ def packed(readings: Readings) -> list[Any]:
         ]
         for metric, values in readings
     ]
+    if not readings.texts:
+        return own
+    application = (_APPLICATION, "gauge", "", [str(os.getpid()), *readings.texts.values()], False)
+    return [*own, [application, []]]
 
 
 class ProcessMetrics:
@@ -37,6 +47,7 @@ class ProcessMetrics:
     def __init__(self) -> None:
         self._latest: dict[Hashable, list[Any]] = {}
         self._of_ended = Readings()
+        self._application_of_ended = ApplicationTotals()
         self.restarts = 0
 
     def note(self, process: Hashable, readings: list[Any]) -> None:
@@ -45,18 +56,29 @@ class ProcessMetrics:
 
     def end(self, process: Hashable) -> None:
         """Keep only the counts of a process."""
-        counts = [each for each in self._latest.pop(process, []) if each[0][1] != "gauge"]
-        _add(self._of_ended, counts)
+        readings = self._latest.pop(process, [])
+        _add(self._of_ended, [each for each in readings if each[0][1] != "gauge"])
+        for _, *texts in _application_in(readings):
+            self._application_of_ended.add(texts, None)
 
     def text(self, processes: int) -> str:
         """Return the sums as Prometheus text."""
         total = Readings()
+        application = ApplicationTotals()
         for readings in self._latest.values():
-            _add(total, readings)
+            _add(total, [each for each in readings if each[0][0] != _APPLICATION])
+            for pid, *texts in _application_in(readings):
+                application.add(texts, int(pid))
+        application.take(self._application_of_ended)
+        total.add_texts(application.texts())
         total.take(self._of_ended)
         total.add(PROCESSES, processes)
         total.add(RESTARTS, self.restarts)
         return total.text()
+
+
+def _application_in(readings: list[Any]) -> list[list[str]]:
+    return [metric[3] for metric, _ in readings if metric[0] == _APPLICATION]
 
 
 def _add(total: Readings, readings: list[Any]) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from itertools import accumulate
 from weakref import ref
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import CollectorRegistry
 from prometheus_client.metrics_core import (
     CounterMetricFamily,
     GaugeMetricFamily,
@@ -16,6 +16,7 @@ from prometheus_client.metrics_core import (
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.metrics import read_system
+from holon_actors.telemetry.application_metrics import texts_of
 from holon_actors.telemetry.metric_values import Distribution, Readings
 
 __all__ = ["SystemRegistry", "registry_of"]
@@ -38,21 +39,7 @@ class SystemRegistry(CollectorRegistry):
 
     def _read_added(self, readings: Readings) -> None:
         """Add the program's own metrics to those that servers show."""
-        readings.add_text(generate_latest(_Added(self)).decode())
-
-    def _added(self) -> Iterable[Metric]:
-        return super().collect()
-
-
-class _Added(CollectorRegistry):
-    """The metrics that the program has added to a registry."""
-
-    def __init__(self, registry: SystemRegistry) -> None:
-        super().__init__()
-        self._registry = registry
-
-    def collect(self) -> Iterable[Metric]:
-        return self._registry._added()
+        readings.add_texts(texts_of(super().collect()))
 
 
 def registry_of(system: ActorSystem) -> SystemRegistry:
