@@ -49,9 +49,9 @@ class PrometheusServer(ServiceProcess):
         return list(json.loads(text)["data"]["result"])
 
 
-def prometheus_program() -> str:
-    """Return the path of the server. Raises `ServiceMissing`."""
-    found = shutil.which("prometheus", path=_INSTALLED) or shutil.which("prometheus")
+def prometheus_program(name: str = "prometheus") -> str:
+    """Return the path of the server, or of `promtool`. Raises `ServiceMissing`."""
+    found = shutil.which(name, path=_INSTALLED) or shutil.which(name)
     if found is None:
-        raise ServiceMissing("Prometheus is not installed: .ci/run services prometheus")
+        raise ServiceMissing(f"{name} is not installed: .ci/run services prometheus")
     return found
