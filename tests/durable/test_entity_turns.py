@@ -15,7 +15,7 @@ from holon_actors import (
     resource,
 )
 from holon_actors.durable import CodecError, DurableEngine, Entity, KeyReused
-from holon_actors.durable.entities import activation, turns
+from holon_actors.durable.entities import asks, turns
 from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.rows.entity_layouts import DeadLetter
 from tests.durable.bank import Account, Balance, Deposit, Read, Transfer, action, log_of
@@ -195,7 +195,7 @@ async def test_the_history_has_no_gaps_and_delete_removes_it_with_state_and_remi
     assert await account.ask(Read()) == Balance()
     assert [each async for each in account.history()] == []
     await asyncio.sleep(100)
-    assert [key[:1] for key in world.sim.store().table.rows] == [b"e"]
+    assert sorted(key[:1] for key in world.sim.store().table.rows) == [b"N", b"e"]
 
 
 @simulated
@@ -225,7 +225,7 @@ async def test_asks_that_could_never_get_a_reply_fail(world, monkeypatch):
     with pytest.raises(AskTimeout):
         await account.ask(action(lambda self: self.ask(Account.ref("bob"), back)))
     assert await account.ask(Read()) == Balance()
-    monkeypatch.setattr(activation, "ASKS_MAX", 2)
+    monkeypatch.setattr(asks, "ASKS_MAX", 2)
     slow = action(lambda _: asyncio.sleep(1))
     replies = await asyncio.gather(*(account.ask(slow) for _ in range(3)), return_exceptions=True)
     assert sum(isinstance(each, MailboxFull) for each in replies) == 1
