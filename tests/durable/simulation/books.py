@@ -1,12 +1,13 @@
 """The entities of the random tests. Each change adds a unique entry to a log, and emits it."""
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors import AskTimeout, Rejected, Request, flow, message
 from holon_actors.durable import Entity, EntityRef, JobUpdate
+from holon_actors.durable.connection import current_engine
 
 OPENING = 10
 _TICK_S = 0.3
@@ -51,6 +52,9 @@ class Book(Entity[Pages]):
 
     def count(self, *_):
         return len(self.state.log)
+
+    def has(self, tag, *_):
+        return tag in self.state.log
 
     def read(self, *_):
         return self.state
@@ -107,6 +111,22 @@ class Book(Entity[Pages]):
     def erase(self, *_):
         self.delete()
 
+    def relay(self, tag, to, _):
+        self.send(to, Order("add", tag))
+
+    def note(self, tag, *_):
+        """Notes each run, committed or not. In `Slow` it takes `number` seconds."""
+        self.library.runs[tag].append(self._entity_version)
+        return self.add(tag)
+
+    def poison(self, tag, *_):
+        self.add(tag)
+        self.library.crash(tag, current_engine.get())
+        raise ValueError("the node has crashed")  # the simulation lets the callback finish
+
+    def arm_poison(self, tag, _, every):
+        self.remind(tag, Order("poison", tag), after=0.1, every=every or None)
+
     def start(self, tag, to, has_id):
         self.submit(self.library.job, Order("add", tag, to), tag if has_id else None, notify=True)
         return self.add(f"submitted {tag}")
@@ -125,11 +145,15 @@ async def adding(order: Order):
 
 
 class Library:
-    """The entity classes of one run: one with a plain handler, and one with an async handler."""
+    """The entity classes of one run: one with a plain handler, and one with an async handler.
+    `new_classes` are their version 2.
+    """
 
     def __init__(self, sim, referee, idle_timeout):
         self.sim, self.referee, self.job = sim, referee, job
         self.attempts = Counter()
+        self.runs = defaultdict(list)  # by tag: the version of the class in each run
+        self.crash = None  # gets the tag of a poison message, and the engine that handles it
 
         class Plain(Book, idle_timeout=idle_timeout):
             library = self
@@ -137,10 +161,15 @@ class Library:
         class Slow(Plain):
             async def receive(self, message, sender):
                 await asyncio.sleep(sim.draw("in a turn", 3) * 0.01)
-                if isinstance(message, Order) and message.verb == "forward":
+                verb = message.verb if isinstance(message, Order) else None
+                if verb == "forward":
                     return await self._forward(message)
+                if verb == "verify":
+                    return await self.ask(message.to, Order("has", message.tag), 5)
                 reply = super().receive(message, sender)
                 await asyncio.sleep(sim.draw("in a turn", 2) * 0.01)
+                if verb == "note":
+                    await asyncio.sleep(message.number)
                 return reply
 
             async def _forward(self, order):
@@ -149,4 +178,14 @@ class Library:
                 except Exception as error:
                     raise AskTimeout(order.to, "Order", 5, 0, str(error)) from error
 
-        self.classes = [Plain, Slow]
+        class NewPlain(Plain, name="Plain", version=2):
+            upgrade = classmethod(_unchanged)
+
+        class NewSlow(Slow, name="Slow", version=2):
+            upgrade = classmethod(_unchanged)
+
+        self.classes, self.new_classes = [Plain, Slow], [NewPlain, NewSlow]
+
+
+def _unchanged(cls, state, version):
+    return state

@@ -11,7 +11,7 @@ from dataclasses import replace
 from itertools import count
 
 from holon_actors import ActorNotFound, AskTimeout, NodeUnreachable
-from holon_actors.durable import DurableEngine, EntityRef, StoreUnavailable
+from holon_actors.durable import DurableEngine, EntityRef, KeyReused, StoreUnavailable
 from holon_actors.durable.rows import entity_layouts
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name
 from holon_actors.testing.linearizability import Operation, check_linearizable
@@ -25,9 +25,14 @@ ACCOUNTS = [EntityRef("Plain", "ada"), EntityRef("Plain", "bob"), EntityRef("Slo
 FLAKY = EntityRef("Plain", "flaky")  # its stored messages fail once
 UNCHANGED = [EntityRef("Slow", "forwarder"), EntityRef("Plain", "only read")]
 ERASED = EntityRef("Plain", "erased")  # it deletes itself now and then
-CALLS = (*["counter"] * 3, "indirect", "transfer", "sends", "reminder", "job", "rejected", "erase")
+RELAY = EntityRef("Slow", "relay")  # it sends in one turn, and asks in a later one
+CALLS = (
+    *["counter"] * 3,
+    *("indirect", "transfer", "sends", "reminder", "job", "rejected", "erase", "one_id", "relay"),
+)
 
 _ENDS_WITHIN_S = 600.0  # after the last fault
+_UNAVAILABLE = (StoreUnavailable, AskTimeout, NodeUnreachable, ActorNotFound)
 
 
 class Lengths:
@@ -57,7 +62,7 @@ class Hosts(Cluster):
 
     def __init__(self, sim, *, idle_timeout=None, max_active=None):
         self.sim, referee = sim, _Referee(sim)
-        library = Library(sim, referee, idle_timeout or self.pick(120, 1, 0.1))
+        self.library = library = Library(sim, referee, idle_timeout or self.pick(120, 1, 0.1))
         max_active = max_active or self.pick(100, 2, 1)
         super().__init__(
             sim, referee, [job, adding], entities=library.classes, max_active=max_active
@@ -69,6 +74,15 @@ class Hosts(Cluster):
         for node in nodes:
             await self.start_and_wait(node)
         return nodes
+
+    @property
+    def classes(self):
+        """The entity classes of the engines that start from now on."""
+        return self._options["entities"]
+
+    @classes.setter
+    def classes(self, classes):
+        self._options["entities"] = classes
 
     async def start_and_wait(self, node):
         self.engines.pop(node, None)
@@ -182,6 +196,7 @@ class _Run:
         self.operations = {}  # on counters, by tag
         self.applied, self.refused = set(), set()  # tags, according to the callers
         self.sequences = []  # tags that one task has sent to one entity
+        self.events = {}  # those of ERASED that a reader has seen, by number
         self.tasks = []  # each with the engine of a host, if it runs there
         self._tags = (f"#{number}" for number in count())
 
@@ -200,7 +215,10 @@ class _Run:
         total = sum(states[each]["amount"] for each in ACCOUNTS)
         assert total == OPENING * len(ACCOUNTS), f"the total has changed to {total}"
         for ref, log in logs.items():
-            assert [e async for e in _bound(hosts.client, ref).history()] == [*enumerate(log, 1)]
+            events = [each async for each in _bound(hosts.client, ref).history()]
+            first = events[0][0] if events and ref == ERASED else 1
+            assert events == [*enumerate(log, first)]
+        await self._follow(hosts.client)
         await self._check_rows()
         self.referee.check()
 
@@ -306,9 +324,44 @@ class _Run:
 
     async def _erase(self, engine):
         ref = _bound(engine, ERASED)
-        with suppress(StoreUnavailable, AskTimeout, NodeUnreachable, ActorNotFound):
+        with suppress(*_UNAVAILABLE):
             for verb in self.pick(["add", "erase"], ["erase", "add"], ["add"], ["erase"]):
                 await self.pick(ref.ask, ref.send)(Order(verb, next(self._tags)))
+                await self._follow(engine)
+
+    async def _follow(self, engine):
+        async for number, event in _bound(engine, ERASED).history():
+            first = self.events.setdefault(number, event)
+            self.referee.require(first == event, f"{first} and {event} have the same number")
+
+    async def _one_id(self, engine):
+        """Use one id in asks and sends at the same time."""
+        target, tag = self.pick(*ACCOUNTS), next(self._tags)
+        clients = self.hosts.client, self.hosts.linked_client
+        verbs = [self.pick("ask", "send") for _ in range(self.pick(2, 3, 4))]
+
+        async def call(verb):
+            await asyncio.sleep(self.pick(0, 0, 0.002, 0.01, 0.3))
+            ref = _bound(self.pick(*clients) if engine in clients else engine, target)
+            try:
+                await getattr(ref, verb)(Order("add", tag), id=tag)
+            except KeyReused:
+                is_right = verb == "ask" and "send" in verbs
+                self.referee.require(is_right, f"{verb} of {verbs} has raised KeyReused")
+            except _UNAVAILABLE:
+                return
+            else:
+                self.applied.add(tag)
+
+        await asyncio.gather(*map(call, verbs))
+
+    async def _relay(self, engine):
+        ref, target, tag = _bound(engine, RELAY), self.pick(*ACCOUNTS), next(self._tags)
+        with suppress(*_UNAVAILABLE):
+            await ref.ask(Order("relay", tag, target))
+            self.applied.add(tag)
+            has_arrived = await ref.ask(Order("verify", tag, target))
+            self.referee.require(has_arrived, f"an entity's ask overtakes its send of {tag}")
 
     async def _job(self, engine):
         await self._to_account(engine, "start", self.pick(0, 1))
@@ -317,7 +370,7 @@ class _Run:
         target, sent = self.pick(*ACCOUNTS, FLAKY), []
         ref, verb = _bound(engine, target), "flaky" if target == FLAKY else "add"
         self.sequences.append((target, sent))
-        with suppress(StoreUnavailable, AskTimeout, NodeUnreachable, ActorNotFound):
+        with suppress(*_UNAVAILABLE):
             for tag in [next(self._tags) for _ in range(self.pick(1, 2, 3))]:
                 for given_id in self.pick([None], [tag], [tag, tag]):
                     await ref.send(Order(verb, tag), given_id)
@@ -365,7 +418,7 @@ class _Run:
                 assert sent == received, f"sent {sent}, but received {received}"
 
     async def _check_rows(self):
-        """When all has expired, only states, histories and dead letters are left."""
+        """When all has expired, only states, histories, event numbers and dead letters are left."""
         hosts = self.hosts
         await asyncio.sleep(LEASE_S)
         for node in tuple(hosts.running):
@@ -376,7 +429,7 @@ class _Run:
             await asyncio.sleep(1.5)
             await hosts.stop("node-0")
         rows = self.referee.table.rows
-        left = [key for key in rows if key[:1] not in b"HSED"]
+        left = [key for key in rows if key[:1] not in b"HSEND"]
         heads = [EntityHead.of(r.value) for k, r in rows.items() if k[:1] == entity_layouts.HEADS]
         left += [head for head in heads if head.is_empty]
         assert not left, f"rows are left after the retention: {left}"
