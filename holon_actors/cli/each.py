@@ -28,7 +28,7 @@ def check_items(flow: Flow[Any, Any], items: Sequence[Any]) -> None:
         try:
             coerce_input(flow, item)
         except FlowInputError as error:
-            raise FlowFailed(flow.meta.name, error, _place(index, item)) from error
+            raise FlowFailed(flow.meta.name, error, _place(flow, index, item)) from error
 
 
 async def run_each(
@@ -55,8 +55,8 @@ async def run_each(
         except FlowFailed as failed:
             error = failed.error
             if keep_going and not isinstance(error, WrongIsolation):  # which no item can pass
-                return failure(item, error)
-            where = ", ".join(filter(None, (_place(index, item), failed.where)))
+                return failure(flow, item, error)
+            where = ", ".join(filter(None, (_place(flow, index, item), failed.where)))
             raise FlowFailed(flow.meta.name, error, where) from error
         finally:
             bar.advance()
@@ -89,5 +89,5 @@ def split_outcomes(
     return results, ItemsFailed(flow, failed, len(outcomes)) if failed else None
 
 
-def _place(index: int, item: Any) -> str:
-    return f"item {index} ({excerpt(item)})"
+def _place(flow: Flow[Any, Any], index: int, item: Any) -> str:
+    return f"item {index} ({excerpt(flow, item)})"

@@ -26,6 +26,7 @@ from holon_actors.runtime import (
     ResourceLimits,
     Span,
 )
+from holon_actors.util.secret_errors import without_secrets
 
 __all__ = ["FinishedRun", "RunOptions", "error_from", "make_engine", "run_flow"]
 
@@ -109,7 +110,7 @@ def error_from(
     """Return the error to raise: `error`, with the flow's node and the line of user code it came
     from.
     """
-    name = flow.meta.name
+    name, error = flow.meta.name, without_secrets(error)
     if isinstance(error, FlowExited) and error.__cause__ is not None:
         error = error.__cause__  # has the node and the line
     if isinstance(error, ExecutionTimeout) and plan.timeout_s is not None:

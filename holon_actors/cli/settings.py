@@ -17,3 +17,4 @@ class Settings:
 
     debug: bool = False
     json: bool = False
+    json_log: bool = False  # a server with `--log-format json`

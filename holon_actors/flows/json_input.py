@@ -60,16 +60,16 @@ class InputTypes:
     def __init__(self, flow: Flow[Any, Any], *, by_name: bool = False) -> None:
         body = entry_of(flow).body
         if by_name and isinstance(body, FunctionBody):  # the values of a `NamedInput`
-            self._schema = _schema_of_parameters(body.parameters, hints_of(body.function))
+            self.schema = _schema_of_parameters(body.parameters, hints_of(body.function))
         else:
-            self._schema = _schema_of_input(flow)
-        kinds = {each["type"] for each in _schemas_in(self._schema)}
+            self.schema = _schema_of_input(flow)
+        kinds = {each["type"] for each in _schemas_in(self.schema)}
         self.exact = not kinds.isdisjoint(_EXACT)
         self._matters = self.exact or not kinds.isdisjoint(RECORDS)
 
     def field_names(self) -> set[str]:
         """Return the keys that any class or function in the input declares."""
-        records = (each for each in _schemas_in(self._schema) if each["type"] in RECORDS)
+        records = (each for each in _schemas_in(self.schema) if each["type"] in RECORDS)
         return {key for each in records for key in record_of(each, {}).fields}
 
     def fit(self, value: Any) -> FittedInput:
@@ -80,7 +80,7 @@ class InputTypes:
             return FittedInput(value)
         fitting = Fitting(exact=self.exact)
         try:
-            found = fitting.fit(self._schema, value)
+            found = fitting.fit(self.schema, value)
             if found is MISFIT:
                 return FittedInput(without_marks(value))
         except RecursionError:  # pydantic refuses typed values that are nested as deeply

@@ -16,7 +16,9 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AnyFlow, build
 from holon_actors.flows.schema import coerce_input
+from holon_actors.flows.secret_input import masked_input
 from holon_actors.flows.shape import outcome_of
+from holon_actors.util.secret_errors import without_secrets
 
 __all__ = ["excerpt", "failure", "keep_going", "name_within"]
 
@@ -58,7 +60,7 @@ class KeepGoingBody(Body):
                 value = call(coerce_input(self.flow, item))
                 return {"value": list(value) if isgenerator(value) else value}
             except Exception as error:  # noqa: BLE001  any failure is what it is for
-                return failure(item, error)
+                return failure(self.flow, item, error)
 
         return run
 
@@ -72,7 +74,7 @@ class KeepGoingBody(Body):
                     return {"value": [each async for each in value]}
                 return {"value": list(value) if isgenerator(value) else value}
             except Exception as error:  # noqa: BLE001  any failure is what it is for
-                return failure(item, error)
+                return failure(self.flow, item, error)
 
         return run
 
@@ -89,14 +91,15 @@ def name_within(job_flow: str) -> str | None:
     return name[:-1] if before == KeepGoingBody.kind and name.endswith(")") else None
 
 
-def failure(item: Any, error: BaseException) -> dict[str, str]:
+def failure(flow: AnyFlow, item: Any, error: BaseException) -> dict[str, str]:
     """Return the `input`, `type` and `message` of a failed item, as text of a limited length."""
-    message = _shortened(str(error), _MESSAGE_CHARS)
-    return {"input": excerpt(item), "type": type(error).__name__, "message": message}
+    message = _shortened(str(without_secrets(error)), _MESSAGE_CHARS)
+    return {"input": excerpt(flow, item), "type": type(error).__name__, "message": message}
 
 
-def excerpt(item: Any) -> str:
-    """Return the beginning of an item as JSON."""
+def excerpt(flow: AnyFlow, item: Any) -> str:
+    """Return the beginning of an item of a flow as JSON, without its secrets."""
+    item = masked_input(flow, item)
     try:
         text = json.dumps(item, ensure_ascii=False, default=str)
     except (TypeError, ValueError):

@@ -28,6 +28,7 @@ from holon_actors.flows.inputs import (
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
 from holon_actors.typed_values.hints import hints_of
+from holon_actors.util.secret_types import MASK
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -264,9 +265,12 @@ def invalid_input(name: str, parameter: str, error: ValueError) -> FlowInputErro
         return FlowInputError(name, parameter, str(error))
     first = details(include_url=False)[0]
     where = "".join(f"[{step!r}]" for step in first["loc"])
+    reason = f"{where}{' ' * bool(where)}{first['msg']}"
+    if type(first["input"]) is str and first["input"] == MASK:
+        return FlowInputError(name, parameter, reason)
     given = repr(first["input"])
     shown = given if len(given) <= 80 else f"{given[:77]}..."
-    return FlowInputError(name, parameter, f"{where}{' ' * bool(where)}{first['msg']}, got {shown}")
+    return FlowInputError(name, parameter, f"{reason}, got {shown}")
 
 
 def input_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str, Any]:

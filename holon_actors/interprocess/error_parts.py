@@ -22,6 +22,8 @@ from types import FunctionType
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from holon_actors.errors import builtin_base
+from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.tracebacks import TRACEBACK_TITLE, application_frames
 
 __all__ = ["Describe", "PackedError", "error_text", "pack_error", "type_name", "unpack_error"]
 
@@ -44,6 +46,7 @@ def pack_error(error: BaseException, place: str, describe: Describe) -> PackedEr
 
     `place` introduces the notes with tracebacks, for example "in process 17".
     """
+    error = without_secrets(error)  # it needs the frames, which stay here
     packing = _Packing(place, describe, {}, linked=True)
     packed = _pickled(error, packing.reduced)
     if packed is None:
@@ -115,10 +118,10 @@ class _Packing(NamedTuple):
 def _own_traceback(error: BaseException) -> str:
     """Return the traceback of one exception, without those that it holds."""
     try:
-        calls = "".join(traceback.format_tb(error.__traceback__))[-_TRACEBACK_CHARS:]
+        calls = "".join(traceback.format_tb(application_frames(error)))[-_TRACEBACK_CHARS:]
     except Exception as broken:  # noqa: BLE001  # a module's loader may fail to return its source
         calls = f"  (formatting the traceback raised {type(broken).__name__})\n"
-    return f"Traceback (most recent call last):\n{calls}{type_name(error)}: {error_text(error)}"
+    return f"{TRACEBACK_TITLE}\n{calls}{type_name(error)}: {error_text(error)}"
 
 
 def _reduction(error: BaseException, form: _Form, notes: Any, links: Any) -> _Reduction:

@@ -18,12 +18,20 @@ import os
 import pickle
 import socket
 import struct
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holon_actors.interprocess.log_setup import (
+    FallbackHandler,
+    configure_if_asked,
+    enable_own_loggers,
+    logs_uncaught,
+    uncaught_logged,
+)
 from holon_actors.interprocess.task_output import Output, PrintCapture, current_output
+from holon_actors.util.secret_errors import without_secrets
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, and worker processes import this module
@@ -48,6 +56,7 @@ class Levels(NamedTuple):
 
     below: int  # `logging.disable`
     loggers: dict[str, tuple[int, bool]]  # level, and whether disabled; "" is the root logger
+    logs_uncaught: bool = False  # warnings and uncaught exceptions, as servers do
 
 
 class LevelWatch:
@@ -80,7 +89,7 @@ def _levels() -> Levels:
     for name, logger in list(manager.loggerDict.items()):
         if isinstance(logger, logging.Logger) and (logger.level or logger.disabled):
             loggers[name] = logger.level, logger.disabled
-    return Levels(manager.disable, loggers)
+    return Levels(manager.disable, loggers, logs_uncaught())
 
 
 # --- in the other process ---
@@ -99,9 +108,8 @@ class LogSender(logging.Handler):
         self._top = logging.Logger("above the root logger")  # noqa: LOG001  # no child of the root
         self._top.addHandler(self)
         logging.root.parent = self._top
-        # `logging.warning` and the like call it without settings if the root logger has no handler,
-        # and its default handler would take all further records away from the main process.
-        logging.basicConfig = partial(_configure_if_asked, logging.basicConfig)
+        self._hooks = ExitStack()  # open as long as the process runs
+        logging.basicConfig = partial(configure_if_asked, logging.basicConfig)
 
     def handle(self, record: logging.LogRecord) -> bool:
         """Send a record. Needs no lock, and no other handler waits for it."""
@@ -149,6 +157,8 @@ class LogSender(logging.Handler):
         """Change the levels that have changed in the main process. Others stay as they are."""
         before = self._levels
         self._levels = levels
+        if levels.logs_uncaught and not logs_uncaught():
+            self._hooks.enter_context(uncaught_logged())
         if levels.below != before.below:
             logging.disable(levels.below)
         for name in {**before.loggers, **levels.loggers}:
@@ -166,6 +176,8 @@ class LogSender(logging.Handler):
         try:
             yield
         finally:
+            if self._levels.logs_uncaught:
+                enable_own_loggers()
             for name, level in before.items():
                 if logging.getLogger(name).level != level:
                     _set_level(name, names[name])
@@ -188,11 +200,6 @@ class _SentOutput:
         self._sender.handle(record)
 
 
-def _configure_if_asked(configure: Callable[..., None], **settings: Any) -> None:
-    if settings:
-        configure(**settings)
-
-
 def _set_level(name: str, wanted: tuple[int, bool]) -> None:
     logger = logging.getLogger(name)
     level, logger.disabled = wanted
@@ -208,7 +215,9 @@ def _fields(record: logging.LogRecord) -> tuple[dict[str, Any], dict[str, tuple[
     if type(record.msg) is not str or (args and not _is_plain(args)):
         fields["msg"], args = record.getMessage(), None
     if record.exc_info:
-        fields["exc_text"] = record.exc_text or _FORMATTER.formatException(record.exc_info)
+        kind, error, trace = record.exc_info
+        shown: Any = kind, None if error is None else without_secrets(error), trace
+        fields["exc_text"] = record.exc_text or _FORMATTER.formatException(shown)
     fields["args"] = fields["exc_info"] = None
     others = {
         name: (_pickled(value), str(value))
@@ -347,6 +356,6 @@ def _handle_rest(logger: logging.Logger, record: logging.LogRecord, written: lis
     each: logging.Logger | None = logger
     while each is not None:
         for handler in each.handlers if each.name not in written else ():
-            if record.levelno >= handler.level:
+            if record.levelno >= handler.level and not isinstance(handler, FallbackHandler):
                 handler.handle(record)
         each = each.parent if each.propagate else None

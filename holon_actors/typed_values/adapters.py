@@ -17,6 +17,8 @@ from holon_actors.typed_values.compact_dates import with_compact_dates
 from holon_actors.typed_values.iterables import with_collections
 from holon_actors.typed_values.typed_dicts import make_checkable
 from holon_actors.typed_values.undeclared_keys import with_undeclared_keys
+from holon_actors.util.secret_errors import hiding_secrets
+from holon_actors.util.secret_types import secret_type
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
@@ -29,10 +31,17 @@ def check_of(hint: Any, *, keep_undeclared: bool = False, by_name: bool = False)
 
     Without an adapter for the hint, the function accepts any value. With `keep_undeclared`, a
     `TypedDict` keeps the keys that it does not declare. With `by_name`, fields have no aliases.
+    The errors quote no secret of the value.
     """
     adapter = adapter_of(hint, any_class=True)
     if adapter is None:
         return lambda value: value
+    check = _check_by(adapter, hint, keep_undeclared, by_name)
+    secrets = secret_type(adapter.core_schema)
+    return check if secrets is None else hiding_secrets(check, secrets)
+
+
+def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_name: bool) -> Check:
     schema = with_arrays(with_compact_dates(adapter.core_schema), hint)
     if keep_undeclared:
         schema = with_undeclared_keys(schema)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from threading import Lock
 
+from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.throttle import Throttle
 
 __all__ = ["LOGGER", "RetryLog", "cause_of", "retry_text", "warn_of_long_delay"]
@@ -31,7 +32,7 @@ def warn_of_long_delay(delay_s: float, max_delay_s: float) -> None:
 def cause_of(error: BaseException) -> str:
     """Return the class and the text of an error, shortened and on one line."""
     try:
-        text = str(error)
+        text = str(without_secrets(error))
     except Exception:  # noqa: BLE001  # a `__str__` of the user's
         text = ""
     if len(text) > _CAUSE_CHARS:

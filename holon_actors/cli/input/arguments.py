@@ -25,6 +25,7 @@ from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import Flow, FlowInputError, coerce_input
 from holon_actors.flows.inputs import parameters_of
 from holon_actors.flows.json_input import FittedInput, InputTypes
+from holon_actors.flows.secret_input import takes_secrets
 
 __all__ = ["FlowInput", "data_of", "inline_document"]
 
@@ -165,6 +166,8 @@ class FlowInput:
             return replace(
                 text, notes=(f"{shortened(source)!r} is not a file, so it is read as text",)
             )
+        if takes_secrets(self.flow):  # the errors below quote the text; the flow rejects it
+            return text
         if source[0] in _NUMBER_STARTS:
             self._refuse_number(source)
         return self._missing(source)

@@ -14,6 +14,7 @@ import click
 
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.settings import Settings
+from holon_actors.interprocess.log_setup import enable_own_loggers
 
 __all__ = ["only_errors", "readable_logs"]
 
@@ -23,6 +24,7 @@ LIBRARY = "holon_actors"
 @contextmanager
 def readable_logs() -> Iterator[None]:
     """Print the library's warnings and errors as plain lines. For use inside a click command."""
+    enable_own_loggers()
     logger = logging.getLogger(LIBRARY)
     settings = click.get_current_context().find_object(Settings) or Settings()
     if settings.debug or logger.hasHandlers():

@@ -8,6 +8,7 @@ terminal.
 from __future__ import annotations
 
 import json
+import logging
 import sys
 import traceback
 
@@ -15,9 +16,11 @@ import click
 
 from holon_actors.cli.errors import CommandMissing, FlowFailed, ItemsFailed
 from holon_actors.cli.exits import ExitCode, exit_code_of
+from holon_actors.cli.output.log_formats import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
 from holon_actors.util.failed_task import failed_task_of
+from holon_actors.util.secret_errors import without_secrets
 
 __all__ = ["note", "printable", "report", "shortened", "visible"]
 
@@ -27,6 +30,11 @@ MESSAGE_LIMIT = 2_000
 def report(error: BaseException, settings: Settings) -> int:
     """Report `error` on stderr. Returns the exit code."""
     code = exit_code_of(error)
+    error = without_secrets(error)
+    if settings.json_log and not settings.json:
+        trace = "".join(traceback.format_exception(error)) if settings.debug else None
+        _write(json_line(logging.ERROR, _wording(error)[0], trace))
+        return code
     if settings.debug:
         traceback.print_exception(error, file=sys.stderr)
 

@@ -1,18 +1,32 @@
-"""The log of a server command."""
+"""The log of a server command.
+
+The application owns the root logger. Holon writes to stderr only what no handler of the application
+gets. The setup starts when the options are read, so it also covers the import of the flow file.
+"""
 
 from __future__ import annotations
 
-import json
 import logging
 import sys
-import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holon_actors.cli.options.configuration import option
+from holon_actors.cli.output.log_formats import JsonLines, TextLines, json_line
+from holon_actors.cli.settings import Settings
+from holon_actors.interprocess.log_setup import (
+    FallbackHandler,
+    configure_if_asked,
+    enable_own_loggers,
+    replaced,
+    uncaught_logged,
+)
+from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.tracebacks import application_frames
 
 if TYPE_CHECKING:
     from holon_actors.cli.servers.serving import ServingOptions
@@ -21,12 +35,26 @@ __all__ = ["LOG_OPTIONS", "notice", "server_logging"]
 
 LEVELS = ("debug", "info", "warning", "error")
 
+_LIBRARY = "holon_actors"
+
+
+def _on_option(context: click.Context, parameter: click.Parameter, value: str) -> str:
+    """Start the log once both options are known."""
+    given = {**context.params, parameter.name: value}
+    level, log_format = given.get("log_level"), given.get("log_format")
+    if level in LEVELS and isinstance(log_format, str) and not context.resilient_parsing:
+        context.find_root().with_resource(_logging(level, log_format))
+        context.ensure_object(Settings).json_log = log_format == "json"
+    return value
+
+
 LOG_OPTIONS: tuple[Callable[[Any], Any], ...] = (
     option(
         "--log-level",
         type=click.Choice(LEVELS),
         default="warning",
         show_default=True,
+        callback=_on_option,
         help="Minimum level of the messages logged to stderr.",
     ),
     option(
@@ -34,19 +62,17 @@ LOG_OPTIONS: tuple[Callable[[Any], Any], ...] = (
         type=click.Choice(("text", "json")),
         default="text",
         show_default=True,
+        callback=_on_option,
         help="Format of the log messages.",
     ),
 )
 
 
-# The format of this process's stderr. Threads and signal handlers have no click context.
-_stderr_format = "text"
-
-
 def notice(text: str) -> None:
     """Write a line for the operator to stderr, whatever the log level. Never raises."""
-    if _stderr_format == "json":
-        text = _JsonLines().format(logging.LogRecord("holon", logging.INFO, "", 0, text, (), None))
+    handler = _installed()
+    if handler is not None and isinstance(handler.formatter, JsonLines):
+        text = json_line(logging.INFO, text)
     with suppress(OSError, ValueError, RuntimeError, AttributeError):
         sys.stderr.write(f"{text}\n")
         sys.stderr.flush()
@@ -54,27 +80,69 @@ def notice(text: str) -> None:
 
 @contextmanager
 def server_logging(options: ServingOptions) -> Iterator[None]:
-    """Log to stderr, unless the flow file has set up logging by itself."""
-    global _stderr_format
-    _stderr_format = options.log_format
-    root = logging.getLogger()
-    if root.handlers:
+    """Log during the block, unless the options of the command have started the log already."""
+    with _logging(options.log_level, options.log_format) as handler, ExitStack() as stack:
+        root = logging.root
+        is_unconfigured = not root.handlers and root.level == handler.wanted
+        if options.captures_info and is_unconfigured and root.level > logging.INFO:
+            stack.enter_context(_level(root, logging.INFO))
+            stack.enter_context(replaced(handler, "hides_info", True))
         yield
+
+
+class _Stderr(FallbackHandler):
+    """Holon's own log. `wanted` is the level of `--log-level`."""
+
+    def __init__(self, wanted: int, log_format: str) -> None:
+        super().__init__()
+        self.wanted = wanted
+        self.hides_info = False  # the root logger's level is lower only for the logs of jobs
+        self.setFormatter(JsonLines() if log_format == "json" else TextLines())
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        return not self.hides_info or record.levelno >= self.wanted or _has_own_level(record.name)
+
+
+def _installed() -> _Stderr | None:
+    top = logging.root.parent
+    return next((each for each in top.handlers if isinstance(each, _Stderr)), None) if top else None
+
+
+@contextmanager
+def _logging(level: str, log_format: str) -> Iterator[_Stderr]:
+    if (handler := _installed()) is not None:
+        yield handler
         return
-    handler = logging.StreamHandler()
-    json_wanted = options.log_format == "json"
-    handler.setFormatter(_JsonLines() if json_wanted else _Text(_TEXT_FORMAT))
-    level = root.level
-    wanted = logging.getLevelNamesMapping()[options.log_level.upper()]
-    root.setLevel(min(wanted, logging.INFO) if options.captures_info else wanted)
-    if root.level < wanted:
-        handler.addFilter(lambda record: record.levelno >= wanted or _has_own_level(record.name))
-    root.addHandler(handler)
+    from logging import config  # noqa: PLC0415  # not for --help
+
+    root, wanted = logging.root, logging.getLevelNamesMapping()[level.upper()]
+    handler = _Stderr(wanted, log_format)
+    top = root.parent or logging.Logger("above the root logger")  # noqa: LOG001  # not a child
+    with ExitStack() as stack:
+        stack.enter_context(replaced(root, "parent", top))
+        top.addHandler(handler)
+        stack.callback(top.removeHandler, handler)
+        if not root.handlers:
+            stack.enter_context(_level(root, wanted))
+        if wanted < logging.WARNING:  # also if the application sets the root logger's level
+            stack.enter_context(_level(logging.getLogger(_LIBRARY), wanted))
+        basic = partial(configure_if_asked, logging.basicConfig)
+        stack.enter_context(replaced(logging, "basicConfig", basic))
+        for name in ("dictConfig", "fileConfig"):
+            stack.enter_context(replaced(config, name, _keeping_loggers(getattr(config, name))))
+        stack.enter_context(_readable_errors())
+        stack.enter_context(uncaught_logged())
+        yield handler
+
+
+@contextmanager
+def _level(logger: logging.Logger, level: int) -> Iterator[None]:
+    before = logger.level
+    logger.setLevel(level)
     try:
         yield
     finally:
-        root.removeHandler(handler)
-        root.setLevel(level)
+        logger.setLevel(before)
 
 
 def _has_own_level(name: str) -> bool:
@@ -87,27 +155,34 @@ def _has_own_level(name: str) -> bool:
     return False
 
 
-_TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+def _keeping_loggers(configure: Callable[..., None]) -> Callable[..., None]:
+    @wraps(configure)
+    def configured(*args: Any, **settings: Any) -> None:
+        try:
+            configure(*args, **settings)
+        finally:
+            enable_own_loggers()
+
+    return configured
 
 
-class _Text(logging.Formatter):
-    """Indents all lines of a record but the first, so that no text in it looks like a record."""
+@contextmanager
+def _readable_errors() -> Iterator[None]:
+    """Change the exceptions of records where these are made, so that any handler gets them so."""
+    inner = logging.getLogRecordFactory()
 
-    def format(self, record: logging.LogRecord) -> str:
-        return "\n  ".join(super().format(record).splitlines())
+    def make(*args: Any, **fields: Any) -> logging.LogRecord:
+        record = inner(*args, **fields)
+        if isinstance(record.exc_info, tuple) and record.exc_info[1] is not None:
+            error, trace = without_secrets(record.exc_info[1]), record.exc_info[2]
+            if record.name.partition(".")[0] == _LIBRARY:
+                trace = application_frames(error)
+            record.exc_info = type(error), error, trace
+        return record
 
-
-class _JsonLines(logging.Formatter):
-    """Formats log records as JSON Lines, with the time in UTC."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        at = time.gmtime(record.created)
-        line = {
-            "time": f"{time.strftime('%Y-%m-%dT%H:%M:%S', at)}.{int(record.msecs):03d}Z",
-            "level": record.levelname.lower(),
-            "logger": record.name,
-            "message": record.getMessage(),
-        }
-        if record.exc_info:
-            line["traceback"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=False)
+    logging.setLogRecordFactory(make)
+    try:
+        yield
+    finally:
+        if logging.getLogRecordFactory() is make:
+            logging.setLogRecordFactory(inner)

@@ -31,6 +31,7 @@ from holon_actors.runtime import CpuTimeExceeded, Execution, MemoryLimitExceeded
 from holon_actors.serving import Answer, Batch, Call, Code, FlowNotServed, FlowServer, Part
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.trace_context import TraceContext
+from holon_actors.util.secret_errors import without_secrets
 
 __all__ = ["BatchAnswer", "BatchRunner"]
 
@@ -208,7 +209,7 @@ class BatchRunner:
             return
         for index, result in enumerate(results, self._next):
             if isinstance(result, Err):
-                error = "".join(format_exception_only(result.error)).rstrip()
+                error = "".join(format_exception_only(without_secrets(result.error))).rstrip()
             elif kind == "keep_going" and "value" not in result:
                 error = f"{result['type']}: {result['message']}"
             else:

@@ -31,6 +31,7 @@ from holon_actors.durable.codec.error_classes import (
 )
 from holon_actors.errors import builtin_base
 from holon_actors.interprocess import error_parts
+from holon_actors.util.secret_errors import without_secrets
 
 __all__ = ["FORMAT", "check_format", "dump_error", "error_text", "error_traceback", "load_error"]
 
@@ -73,7 +74,7 @@ def check_format(data: bytes) -> None:
 
 def dump_error(error: BaseException) -> bytes:
     """Return the bytes of any exception. Details beyond about 1 MB are left out."""
-    return _bytes_of(_Writer().record(error, 0))
+    return _bytes_of(_Writer().record(without_secrets(error), 0))
 
 
 def load_error(data: bytes) -> Exception:

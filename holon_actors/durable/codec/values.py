@@ -50,6 +50,7 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.to_json import dump_json, in_order, plain
+from holon_actors.util.secret_types import secret_type
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -324,6 +325,7 @@ class _Validator:
     def __init__(self, hint: Any) -> None:
         self._adapter = adapter_of(hint, any_class=True)
         self._check = check_of(hint, keep_undeclared=True)
+        self._has_secrets = self._adapter and secret_type(self._adapter.core_schema) is not None
 
     def convert(self, value: Any) -> Any:
         """Return the value as the hint has it. Raises `ValueError`."""
@@ -346,8 +348,10 @@ class _Validator:
             details: Any = getattr(error, "errors", None)
             for each in filter(_is_wrong_scalar, details() if callable(details) else ()):
                 where = "".join(f"[{step!r}]" for step in each["loc"])
-                reason = f"{where} {each['msg']}, got {each['input']!r:.80}"
-                raise ValueError(reason.lstrip()) from error
+                reason = f"{where} {each['msg']}".lstrip()
+                if self._has_secrets:
+                    raise ValueError(reason) from None
+                raise ValueError(f"{reason}, got {each['input']!r:.80}") from error
 
 
 def _is_wrong_scalar(detail: dict[str, Any]) -> bool:
@@ -410,5 +414,6 @@ def _as_input(flow: Flow[Any, Any], call: CallArguments) -> Any:
         return call.args[0]
     named = dict(zip(parameters.positional, call.args, strict=False))
     if len(call.args) > 1 or named.keys() & call.kwargs.keys():
-        raise FlowInputError(flow.label, None, f"takes one input, but got {call!r:.200}")
+        count = len(call.args) + len(call.kwargs)
+        raise FlowInputError(flow.label, None, f"takes one input, but got {count}")
     return ExternalInput(NamedInput(named | call.kwargs))

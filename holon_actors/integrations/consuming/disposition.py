@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import traceback
 from dataclasses import dataclass
 from typing import Literal
 
@@ -10,6 +9,8 @@ from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Answer, Code
 from holon_actors.util.backoff import jittered_backoff_s
 from holon_actors.util.random_source import UniformSource
+from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.tracebacks import traceback_text
 
 __all__ = ["Disposition", "disposition_of", "pause_s"]
 
@@ -46,14 +47,15 @@ def disposition_of(
         return Disposition("again", reason_of(answer), counts=False)
     if attempts < attempts_max and not runs_once:
         return Disposition("again", reason_of(answer))
-    lines = [] if answer.error is None else traceback.format_exception(answer.error)
-    return Disposition("dead", reason_of(answer), stack="".join(lines)[-STACK_MAX:])
+    stack = "" if answer.error is None else traceback_text(answer.error)
+    return Disposition("dead", reason_of(answer), stack=stack[-STACK_MAX:])
 
 
 def reason_of(answer: Answer) -> str:
     """Return a line about an error, for the letter."""
-    error = answer.error
-    return answer.code.value if error is None else f"{type(error).__name__}: {error}"
+    if answer.error is None:
+        return answer.code.value
+    return f"{type(answer.error).__name__}: {without_secrets(answer.error)}"
 
 
 def pause_s(attempts: int, rng: UniformSource) -> float:

@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol, Self
+from typing import Any, Protocol, Self
 
 from holon_actors.errors import HolonError
+from holon_actors.util.secret_types import MASK, masked_paths, with_masks
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["DeadLetter", "DeadLetters", "LetterNotFound", "NotTheOldest", "chosen"]
+__all__ = [
+    "ALL_SECRET",
+    "DeadLetter",
+    "DeadLetters",
+    "LetterNotFound",
+    "NotTheOldest",
+    "chosen",
+    "secrets_header",
+]
+
+ALL_SECRET = "[[]]"  # noqa: S105  # the path of the content itself
+_SECRETS_MAX = 1_000  # characters
 
 
 @wire_named("holon_actors.integrations.consuming.letters.LetterNotFound")
@@ -33,11 +46,31 @@ class DeadLetter:
     group: str
     error: str
     attempts: int
-    content: bytes
+    content: bytes = field(repr=False)  # as it was sent, so that it can be replayed
     key: bytes | None = None
     headers: Mapping[str, str] = field(default_factory=dict)  # or the other fields of an entry
     replayed: bool = False  # it was given back to its group
     stack: str = ""  # of the error, if the flow has raised one
+    secrets: str = ""  # the paths in `content` that may hold secrets, as a JSON list
+
+    @property
+    def shown_content(self) -> str:
+        """The content as text, with a mask for each secret."""
+        if not self.secrets:
+            return self.content.decode("utf-8", "backslashreplace")
+        if self.secrets == ALL_SECRET:
+            return MASK
+        try:
+            masked = with_masks(json.loads(self.content), json.loads(self.secrets))
+        except (ValueError, LookupError, TypeError, RecursionError):
+            return MASK
+        return json.dumps(masked, ensure_ascii=False)
+
+
+def secrets_header(masked: Any) -> str:
+    """Return `DeadLetter.secrets` for the masked value of a message. `holon dlq` has no types."""
+    text = json.dumps(masked_paths(masked), separators=(",", ":"))
+    return "" if text == "[]" else text if len(text) <= _SECRETS_MAX else ALL_SECRET
 
 
 class DeadLetters(Protocol):

@@ -59,4 +59,5 @@ class Settled:
     reason: str | None = None  # of a dead letter
     written: bool = False  # a source may be interrupted between two steps
     stack: str = ""  # of the error that `reason` names
+    secrets: str = ""  # where the content of a dead letter may have some, see `secrets_header`
     is_deferred: bool = False  # `settle` has only kept it: the source counts it once it is written

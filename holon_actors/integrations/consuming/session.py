@@ -402,6 +402,8 @@ class Session:
     # --- the end of a message ---
 
     def _settle(self, settled: Settled) -> None:
+        if settled.reason is not None:
+            settled.secrets = self._settings.secrets_in(settled.message)
         message = settled.message
         self._running.pop(message, None)
         self.outbox.put(settled)

@@ -12,7 +12,9 @@ from holon_actors.flows import flow as make_flow
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.result_type import result_encoder
+from holon_actors.flows.secret_input import masked_input, takes_secrets
 from holon_actors.flows.stages import is_durable
+from holon_actors.integrations.consuming.letters import ALL_SECRET, secrets_header
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, UNTYPED, ContentError, Format
 from holon_actors.runtime.options import level_of
@@ -139,6 +141,17 @@ class ConsumerSettings:
             call.job_id = call.idempotency_key or job_id_of(self.group, *position)
             call.job_wait, call.convert = 0.0, None
         return call
+
+    def secrets_in(self, message: Message) -> str:
+        """Return where a message may have secrets, for its dead letter."""
+        if not message.content or not takes_secrets(self.flow):
+            return ""
+        if self.format is not JSON:
+            return ALL_SECRET
+        try:
+            return secrets_header(masked_input(self.flow, JSON.read(message.content, False)))
+        except (ContentError, RecursionError):
+            return ALL_SECRET
 
     def _to_store(self, result: Any) -> Any:
         """Return a result without its classes, which a store of answers would refuse."""

@@ -11,6 +11,7 @@ from holon_actors.integrations.consuming.letters import DeadLetter, NotTheOldest
 from holon_actors.integrations.kafka.clients import Clients, checked_settings, made
 from holon_actors.integrations.kafka.letters import (
     LETTER_HEADERS,
+    SECRETS,
     original_key,
     retry_topic,
     texts_of,
@@ -174,4 +175,5 @@ def _letter(record: Any, *, is_replayed: bool) -> DeadLetter:
         headers={name: text for name, text in texts.items() if name not in LETTER_HEADERS},
         replayed=is_replayed,
         stack=texts.get("holon-stack", ""),
+        secrets=texts.get(SECRETS, ""),
     )

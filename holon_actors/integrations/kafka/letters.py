@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from holon_actors.integrations.consuming.letters import ALL_SECRET
 from holon_actors.integrations.consuming.message import Settled
 from holon_actors.util.headers import joined
 
 __all__ = [
     "KEYLESS",
     "LETTER_HEADERS",
+    "SECRETS",
     "least_letter_size",
     "letter_headers",
     "letter_value",
@@ -20,11 +22,12 @@ __all__ = [
 ]
 
 KEYLESS = "holon-keyless"  # the record had no key, and its dead letter needed one
+SECRETS = "holon-secrets"  # see `DeadLetter.secrets`
 # What letters have in addition to the headers of their record.
 LETTER_HEADERS = frozenset(
     f"holon-{name}"
     for name in ("error", "stack", "attempts", "topic", "partition", "offset", "group", "letter")
-) | {KEYLESS}
+) | {KEYLESS, SECRETS}
 Headers = Sequence[tuple[str, bytes]]
 
 # Bytes. The overheads are upper bounds of Kafka's format, for a record alone in its batch.
@@ -55,10 +58,14 @@ def letter_headers(record: Any, group: str, settled: Settled, size_max: int) -> 
     """
     attempts = settled.message.attempts
     room = max(0, size_max - least_letter_size(record, group, attempts))
+    # The overheads leave room for the shortest form of this header.
+    secrets = settled.secrets if len(settled.secrets) <= room else ALL_SECRET
+    room = max(0, room - len(secrets))
     reason = (settled.reason or "").encode("utf-8", "replace")[: min(room, _REASON_MAX)]
     stack = settled.stack.encode("utf-8", "replace")
     too_many = max(0, len(reason) + len(stack) - room)
-    return _headers(record, group, attempts, reason, stack[too_many:])
+    headers = _headers(record, group, attempts, reason, stack[too_many:])
+    return [*headers, (SECRETS, secrets.encode())] if secrets else headers
 
 
 def least_letter_size(record: Any, group: str, attempts: int) -> int:

@@ -69,6 +69,7 @@ class RedisDeadLetters:
             headers={_text(name): _text(value) for name, value in others.items()},
             replayed=is_replayed,
             stack=_text(fields.get(b"holon-stack", b"")),
+            secrets=_text(fields.get(b"holon-secrets", b"")),
         )
 
     async def replay(self, letters: Sequence[DeadLetter]) -> None:

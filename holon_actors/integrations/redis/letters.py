@@ -14,7 +14,16 @@ from holon_actors.integrations.redis.stream import Fields
 __all__ = ["LETTER_FIELDS", "letter_fields", "original_fields"]
 
 LETTER_FIELDS = frozenset(
-    {b"error", b"deliveries", b"source", b"group", b"entry", b"letter", b"holon-stack"}
+    {
+        b"error",
+        b"deliveries",
+        b"source",
+        b"group",
+        b"entry",
+        b"letter",
+        b"holon-stack",
+        b"holon-secrets",
+    }
 )
 _PREFIX = b"holon-original-"
 _TAKEN = re.compile(b"(?:%b)*(?:%b)" % (_PREFIX, b"|".join(LETTER_FIELDS)))
@@ -39,6 +48,8 @@ def letter_fields(settled: Settled, stream: str, group: str) -> Fields:
     }
     if settled.stack:
         own[b"holon-stack"] = settled.stack.encode("utf-8", "replace")
+    if settled.secrets:
+        own[b"holon-secrets"] = settled.secrets.encode()
     return kept | own
 
 

@@ -22,6 +22,7 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.served_values import served_plain
 from holon_actors.typed_values.to_json import dump_json, plain
+from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.errors import RecordingError
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
@@ -148,7 +149,7 @@ def _known(kind: type[RecordedRun], content: dict[str, Any]) -> RecordedRun:
 
 
 def _error_text(error: BaseException) -> str:
-    return f"{type(error).__name__}: {error}"
+    return f"{type(error).__name__}: {without_secrets(error)}"
 
 
 def _shown(value: Any) -> Any:

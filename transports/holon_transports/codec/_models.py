@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from holon_actors.util.secret_errors import without_secrets
 from holon_transports.errors import CodecError
 
 __all__ = ["builder", "fields_of", "is_model", "reader"]
@@ -67,10 +68,11 @@ def builder(cls: Any, wire_name: str) -> Callable[[dict[str, Any]], Any]:
         try:
             return cls.model_validate(given["root"] if root else given, strict=strict)
         except pydantic.ValidationError as error:
-            first = error.errors(include_url=False)[0]
-            where = str(first["loc"][0]) if first["loc"] else None
-            field = None if where is None else names.get(where, where)
-            raise CodecError(first["msg"], message=wire_name, field=field) from error
+            clean = without_secrets(error)
+        first = clean.errors(include_url=False)[0]
+        where = str(first["loc"][0]) if first["loc"] else None
+        field = None if where is None else names.get(where, where)
+        raise CodecError(first["msg"], message=wire_name, field=field) from clean
 
     def build(values: dict[str, Any]) -> Any:
         extra = values.pop(_EXTRA, {})

@@ -1,0 +1,49 @@
+"""The two formats of a server's log on stderr."""
+
+from __future__ import annotations
+
+import json
+import logging
+import time
+
+__all__ = ["JsonLines", "TextLines", "json_line"]
+
+
+class TextLines(logging.Formatter):
+    """Indents all lines of a record but the first, so that no text in it looks like a record."""
+
+    def __init__(self) -> None:
+        super().__init__("%(asctime)s %(levelname)s %(name)s: %(message)s")
+
+    def format(self, record: logging.LogRecord) -> str:
+        return "\n  ".join(super().format(record).splitlines())
+
+
+class JsonLines(logging.Formatter):
+    """Formats log records as JSON Lines, with the time in UTC."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        at = time.gmtime(record.created)
+        line = {
+            "time": f"{time.strftime('%Y-%m-%dT%H:%M:%S', at)}.{int(record.msecs):03d}Z",
+            "level": record.levelname.lower(),
+            "logger": record.name,
+            "message": record.getMessage(),
+        }
+        if record.exc_info:
+            line["traceback"] = self.formatException(record.exc_info)
+        elif record.exc_text:  # of a worker process
+            line["traceback"] = record.exc_text
+        if record.stack_info:
+            line["stack"] = record.stack_info
+        return json.dumps(line, ensure_ascii=False).translate(_LINE_BREAKS)
+
+
+_LINE_BREAKS = {code: f"\\u{code:04x}" for code in (0x85, 0x2028, 0x2029)}  # JSON allows them
+
+
+def json_line(level: int, text: str, traceback: str | None = None) -> str:
+    """Return a line for a JSON log that no logger has made."""
+    record = logging.LogRecord("holon_actors", level, "", 0, text, (), None)
+    record.exc_text = traceback
+    return JsonLines().format(record)

@@ -1,0 +1,37 @@
+"""Masks the secrets in an input that a flow has not validated, so that it can be shown."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.flows.inputs import CallArguments, NamedInput
+from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.schema import ExternalInput
+from holon_actors.util.secret_types import SecretType, secret_type
+
+if TYPE_CHECKING:
+    from holon_actors.flows.flow import Flow
+
+__all__ = ["masked_input", "takes_secrets"]
+
+
+def takes_secrets(flow: Flow[Any, Any]) -> bool:
+    """Return whether the input of a flow has a secret at any depth."""
+    return _secrets_of(flow, by_name=False) is not None
+
+
+def masked_input(flow: Flow[Any, Any], value: Any) -> Any:
+    """Return an input with a mask for each part that may be a secret."""
+    if type(value) is ExternalInput:
+        value = value.value
+    if type(value) is CallArguments:
+        return value  # validation has made it, or Python code that has the secrets' own classes
+    secrets = _secrets_of(flow, by_name=type(value) is NamedInput)
+    return value if secrets is None else secrets.masked(value)
+
+
+def _secrets_of(flow: Flow[Any, Any], *, by_name: bool) -> SecretType | None:
+    known: dict[bool, SecretType | None] = flow.__dict__.setdefault("_secret_types", {})
+    if by_name not in known:
+        known[by_name] = secret_type(InputTypes(flow, by_name=by_name).schema)
+    return known[by_name]

@@ -1,0 +1,116 @@
+"""What servers and their worker processes change in `logging`, so that the application's own setup
+works whenever it runs, and nothing reaches stderr except through the log.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+__all__ = [
+    "FallbackHandler",
+    "configure_if_asked",
+    "enable_own_loggers",
+    "logs_uncaught",
+    "replaced",
+    "uncaught_logged",
+]
+
+# Holon's loggers, and those of the libraries that report its failures.
+_OWN = ("holon_actors", "holon_transports", "asyncio", "aiohttp", "py")
+
+_logger = logging.getLogger("holon_actors")
+
+
+class FallbackHandler(logging.StreamHandler):  # type: ignore[type-arg]  # generic only for mypy
+    """Writes the records that no handler of the application gets. Its place is above the root
+    logger: a handler of the root logger would turn `logging.basicConfig` off.
+    """
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Write a record, unless a logger between its own and the root logger has a handler."""
+        logger: Any = logging.root.manager.loggerDict.get(record.name)
+        logger = logger if isinstance(logger, logging.Logger) else logging.root
+        while logger is not None and logger is not logging.root.parent:
+            if any(not isinstance(each, logging.NullHandler) for each in logger.handlers):
+                return False
+            logger = logger.parent
+        return bool(super().handle(record))
+
+
+def configure_if_asked(configure: Callable[..., None], **settings: Any) -> None:
+    """Call `logging.basicConfig` only with settings. `logging.warning` and the like call it without
+    any if the root logger has no handler, and its default handler would take all further records.
+    """
+    if settings:
+        configure(**settings)
+
+
+def enable_own_loggers() -> None:
+    """Undo what `disable_existing_loggers` has done to Holon, which is imported first."""
+    for name, logger in list(logging.root.manager.loggerDict.items()):
+        if isinstance(logger, logging.Logger) and logger.disabled:
+            logger.disabled = name.partition(".")[0] not in _OWN
+    logging.root.setLevel(logging.root.level)  # `LevelWatch` notices this
+
+
+@contextmanager
+def replaced(owner: object, name: str, value: object) -> Iterator[None]:
+    """Replace an attribute during the block. A later replacement by the application stays."""
+    before = getattr(owner, name)
+    setattr(owner, name, value)
+    try:
+        yield
+    finally:
+        if getattr(owner, name) is value:
+            setattr(owner, name, before)
+
+
+@contextmanager
+def uncaught_logged() -> Iterator[None]:
+    """During the block, log warnings and the exceptions that Python would print to stderr."""
+    global _blocks  # noqa: PLW0603  # the hooks belong to the process
+    with ExitStack() as stack:
+        if threading.excepthook is threading.__excepthook__:
+            stack.enter_context(replaced(threading, "excepthook", _log_of_thread))
+        if sys.unraisablehook is sys.__unraisablehook__:
+            stack.enter_context(replaced(sys, "unraisablehook", _log_unraisable))
+        if sys.excepthook is sys.__excepthook__:
+            hook = partial(_log_uncaught, "uncaught exception")
+            stack.enter_context(replaced(sys, "excepthook", hook))
+        logging.captureWarnings(True)
+        stack.callback(logging.captureWarnings, False)
+        _blocks += 1
+        try:
+            yield
+        finally:
+            _blocks -= 1
+
+
+_blocks = 0  # of `uncaught_logged`, that are open
+
+
+def logs_uncaught() -> bool:
+    """Return whether this process is within `uncaught_logged`."""
+    return _blocks > 0
+
+
+def _log_uncaught(text: str, *error: Any) -> None:
+    _logger.error("%s", text, exc_info=error)
+
+
+def _log_of_thread(found: threading.ExceptHookArgs) -> None:
+    if found.exc_type is not SystemExit:
+        text = f"uncaught exception in thread {getattr(found.thread, 'name', '?')!r}"
+        _log_uncaught(text, found.exc_type, found.exc_value, found.exc_traceback)
+
+
+def _log_unraisable(found: Any) -> None:
+    place = getattr(found.object, "__qualname__", type(found.object).__name__)
+    text = f"{found.err_msg or 'Exception ignored in'} {place}"
+    _log_uncaught(text, found.exc_type, found.exc_value, found.exc_traceback)

@@ -1,0 +1,178 @@
+"""Finds pydantic's secrets in a core schema, and masks them in values that are not validated yet.
+
+Before validation a secret is a plain string. Of a value whose type has a secret, only the parts
+that are known to be something else are kept: a misspelled key may hold the secret, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+__all__ = ["MASK", "SecretType", "masked_paths", "secret_type", "with_masks"]
+
+MASK = "**********"
+
+Schema = Mapping[str, Any]
+Path = list[str | int]
+
+_NO_SCHEMAS = frozenset({"cls", "config", "default", "expected", "metadata"})
+# These pass a value on to the schema inside them as it is.
+_WRAPPERS = ("default", "nullable", "definitions", "function-after", "model", "dataclass")
+_RECORDS = ("typed-dict", "model-fields", "dataclass-args")
+_SEQUENCES = list, tuple, set, frozenset
+_PLAIN = (str, bytes, bytearray, int, float, Mapping, *_SEQUENCES)
+
+
+def secret_type(schema: Schema) -> SecretType | None:
+    """Return the type of a core schema if it has a secret at any depth, else None."""
+    return SecretType(schema) if any(map(_is_secret, _schemas_in(schema))) else None
+
+
+class SecretType:
+    """A type that has a `SecretStr`, `SecretBytes` or `Secret` in it."""
+
+    def __init__(self, schema: Schema) -> None:
+        self._schema = schema
+        parts = list(_schemas_in(schema))
+        self._definitions = {each["ref"]: each for each in parts if "ref" in each}
+        self._has_secret: dict[int, bool] = {}  # by the id of a schema
+        records = (each for each in parts if each["type"] in _RECORDS)
+        self.field_names = frozenset(key for each in records for key, _ in _fields_of(each))
+
+    def masked(self, value: Any) -> Any:
+        """Return a value with `MASK` for each part that may be a secret. Objects of other classes
+        than those of JSON stay: pydantic's secrets mask themselves.
+        """
+        try:
+            return self._masked(self._schema, value)
+        except RecursionError:
+            return MASK
+
+    def _masked(self, schema: Schema, value: Any) -> Any:
+        if not isinstance(value, _PLAIN) or not self._has(schema):
+            return value
+        if (alternatives := self._alternatives(schema, value)) is not None:
+            for each in alternatives:
+                value = self._masked(each, value)
+            return value
+        kind = schema["type"]
+        if isinstance(value, Mapping) and kind in _RECORDS:
+            return self._masked_fields(schema, value)
+        if isinstance(value, Mapping) and kind == "dict" and not self._has(schema["keys_schema"]):
+            return {key: self._masked(schema["values_schema"], each) for key, each in value.items()}
+        if isinstance(value, _SEQUENCES) and kind in ("list", "set", "frozenset", "tuple"):
+            return self._masked_items(schema, list(value))
+        return MASK
+
+    def _alternatives(self, schema: Schema, value: Any) -> list[Schema] | None:
+        """Return the schemas that may get a value as it is. None if `schema` reads it itself."""
+        match schema["type"]:
+            case kind if kind in _WRAPPERS and not _is_secret(schema):
+                return [schema["schema"]]
+            case "definition-ref":
+                return [self._definitions[schema["schema_ref"]]]
+            case "union" | "every":
+                return [each[0] if type(each) is tuple else each for each in schema["choices"]]
+            case "tagged-union":
+                return list(schema["choices"].values())
+            case "input":  # the parameters of a flow
+                is_list = isinstance(value, list | tuple)
+                return [
+                    schema["dict" if isinstance(value, Mapping) else "list" if is_list else "other"]
+                ]
+        return None
+
+    def _masked_fields(self, schema: Schema, value: Mapping[Any, Any]) -> dict[Any, Any]:
+        found = dict.fromkeys(value, MASK)
+        left = dict(value)  # several fields may read the same key
+        for key, field in _fields_of(schema):
+            if key in left:
+                is_path = isinstance(field.get("validation_alias"), list)
+                is_hidden = is_path and self._has(field["schema"])
+                left[key] = MASK if is_hidden else self._masked(field["schema"], left[key])
+                found[key] = left[key]
+        return found
+
+    def _masked_items(self, schema: Schema, items: list[Any]) -> Any:
+        inner = schema["items_schema"]
+        if schema["type"] != "tuple":
+            return [self._masked(inner, each) for each in items]
+        if "variadic_item_index" in schema and len(inner) == 1:
+            inner = inner * len(items)
+        if len(inner) != len(items):  # any item may be at the wrong position
+            return MASK
+        return [self._masked(*pair) for pair in zip(inner, items, strict=True)]
+
+    def _has(self, schema: Schema) -> bool:
+        if id(schema) not in self._has_secret:
+            self._has_secret[id(schema)] = any(map(_is_secret, self._reachable(schema)))
+        return self._has_secret[id(schema)]
+
+    def _reachable(self, schema: Schema) -> Iterator[Schema]:
+        waiting, seen = [schema], set()
+        while waiting:
+            for each in _schemas_in(waiting.pop()):
+                yield each
+                name = each.get("schema_ref")
+                if name in self._definitions and name not in seen:
+                    seen.add(name)
+                    waiting.append(self._definitions[name])
+
+
+def _schemas_in(part: Any) -> Iterator[Schema]:
+    if isinstance(part, dict):
+        is_schema = type(part.get("type")) is str
+        if is_schema:
+            yield part
+        for key, each in part.items():
+            if not is_schema or key not in _NO_SCHEMAS:
+                yield from _schemas_in(each)
+    elif isinstance(part, list | tuple):
+        for each in part:
+            yield from _schemas_in(each)
+
+
+def _is_secret(schema: Schema) -> bool:
+    function = schema.get("function")
+    function = function.get("function") if isinstance(function, dict) else function
+    if hasattr(function, "get_secret_value") or hasattr(schema.get("cls"), "get_secret_value"):
+        return True
+    is_pydantics = getattr(function, "__module__", None) == "pydantic.types"
+    return is_pydantics and getattr(function, "__qualname__", "").startswith("Secret.")
+
+
+def _fields_of(record: Schema) -> Iterator[tuple[str, Schema]]:
+    """Yield each field with each key by which an input may have it."""
+    fields = record["fields"]
+    named = fields.items() if isinstance(fields, dict) else ((f["name"], f) for f in fields)
+    for name, field in named:
+        yield name, field
+        alias = field.get("validation_alias")
+        if isinstance(alias, str):
+            yield alias, field
+        elif alias:
+            for path in alias if isinstance(alias[0], list) else [alias]:
+                yield path[0], field
+
+
+def masked_paths(masked: Any) -> list[Path]:
+    """Return the keys and indexes that lead to each `MASK` in a value."""
+    if isinstance(masked, dict | list):
+        parts = masked.items() if isinstance(masked, dict) else enumerate(masked)
+        return [[step, *path] for step, part in parts for path in masked_paths(part)]
+    return [[]] if masked is MASK else []
+
+
+def with_masks(value: Any, paths: list[Path]) -> Any:
+    """Put `MASK` at some paths of a JSON value, and return it. Raises `LookupError` and
+    `TypeError` for a path that the value does not have.
+    """
+    whole = [value]
+    for path in paths:
+        *steps, last = 0, *path
+        part: Any = whole
+        for step in steps:
+            part = part[step]
+        part[last] = MASK
+    return whole[0]

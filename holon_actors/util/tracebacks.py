@@ -1,0 +1,53 @@
+"""Tracebacks for people: they start at the application's code, and have no secrets."""
+
+from __future__ import annotations
+
+import os
+import traceback
+from types import TracebackType
+from typing import Any
+
+from holon_actors.util.secret_errors import without_secrets
+
+__all__ = ["TRACEBACK_TITLE", "application_frames", "exc_info_of", "traceback_text"]
+
+TRACEBACK_TITLE = "Traceback (most recent call last):"
+
+_OWN = os.path.dirname(os.path.dirname(__file__)) + os.sep  # noqa: PTH120  # pathlib is slow to import
+# The standard library's part in running a flow.
+_RUNNERS = ("asyncio", "concurrent", "contextlib", "threading")
+
+
+def application_frames(error: BaseException) -> TracebackType | None:
+    """Return the traceback of an error from its first frame that is not Holon's.
+
+    An error of Holon itself keeps all frames. One from another process keeps none of Holon's, as a
+    note has the frames that matter.
+    """
+    trace = error.__traceback__
+    while trace is not None and _is_own(trace):
+        trace = trace.tb_next
+    if trace is not None:
+        return trace
+    notes = getattr(error, "__notes__", None)
+    is_noted = isinstance(notes, list) and any(TRACEBACK_TITLE in str(each) for each in notes)
+    return None if is_noted else error.__traceback__
+
+
+def _is_own(trace: TracebackType) -> bool:
+    frame = trace.tb_frame
+    package = str(frame.f_globals.get("__name__")).partition(".")[0]
+    return frame.f_code.co_filename.startswith(_OWN) or package in _RUNNERS
+
+
+def exc_info_of(error: BaseException | None) -> Any:
+    """Return the `exc_info` with which to log the failure of a flow."""
+    if error is None:
+        return None
+    error = without_secrets(error)
+    return type(error), error, application_frames(error)
+
+
+def traceback_text(error: BaseException) -> str:
+    """Return an error with its causes as Python prints it, from the application's first frame."""
+    return "".join(traceback.format_exception(*exc_info_of(error)))
