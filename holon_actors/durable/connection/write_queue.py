@@ -53,6 +53,8 @@ class WriteQueue:
 
     def take_batch(self, max_writes: int) -> list[QueuedWrite]:
         """Remove and return the writes of the next commit."""
+        if len(self.waiting) <= 1:  # the usual case, in which there is nothing to compare
+            return self._take_single()
         max_writes = min(max_writes, self._max_writes)
         batch: list[QueuedWrite] = []
         later: list[QueuedWrite] = []
@@ -79,10 +81,18 @@ class WriteQueue:
         self.waiting = later
         return batch
 
+    def _take_single(self) -> list[QueuedWrite]:
+        batch = self.waiting
+        if not batch or batch[0].is_delayed:
+            return []
+        self.waiting = []
+        return [] if batch[0].applied.done() else batch
+
     def note_success(self) -> None:
         """Note that a batch was committed."""
         self._successes += 1
-        self._max_writes = min(self._max_writes + self._max_writes // 4 + 1, BATCH_WRITES)
+        if self._max_writes < BATCH_WRITES:
+            self._max_writes = min(self._max_writes + self._max_writes // 4 + 1, BATCH_WRITES)
 
     def put_back(self, batch: list[QueuedWrite]) -> QueuedWrite | None:
         """Take back a batch that has failed. Returns its write if that seems to be the cause: it
