@@ -28,6 +28,7 @@ from holon_actors.flows.inputs import (
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
 from holon_actors.typed_values.hints import hints_of
+from holon_actors.typed_values.responses import sent_hint
 from holon_actors.util.secret_types import MASK
 
 if TYPE_CHECKING:
@@ -349,6 +350,7 @@ def _branches_schema(body: ParallelBody, numbered: bool) -> dict[str, Any]:
 
 
 def _result_schema(hint: Any, numbered: bool) -> dict[str, Any]:
+    hint = sent_hint(hint)
     if hint is Any:
         return {}
     from holon_actors.typed_values import result_schema  # noqa: PLC0415  # it imports pydantic

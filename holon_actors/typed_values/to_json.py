@@ -24,6 +24,7 @@ from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import bytes_text
 from holon_actors.typed_values.json_walker import NoJsonForm, fields_of, json_walker
+from holon_actors.typed_values.responses import Response
 from holon_actors.util.lazy_items import dump_model, is_lazy, with_lists
 
 __all__ = ["ResultNotJson", "dump_json", "in_order", "plain"]
@@ -127,6 +128,8 @@ def _foreign(value: Any) -> Any:
             return f"{type(value).__name__}: {value}"
         case FileResponse():
             return bytes_text(value.read())
+        case Response():
+            return _instead(value.value)
     return _by_method(value)
 
 
