@@ -18,3 +18,5 @@ class Settings:
     debug: bool = False
     json: bool = False
     json_log: bool = False  # a server with `--log-format json`
+    # For a server: until when threads may delay its exit, by `time.monotonic`.
+    exit_deadline: float | None = None

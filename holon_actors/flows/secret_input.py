@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.inputs import CallArguments, NamedInput
@@ -12,7 +13,9 @@ from holon_actors.util.secret_types import SecretType, secret_type
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = ["masked_input", "takes_secrets"]
+__all__ = ["masked_input", "masked_items", "note_item_flow", "takes_secrets"]
+
+_ITEM_FLOW = "_secret_item_flow"
 
 
 def takes_secrets(flow: Flow[Any, Any]) -> bool:
@@ -22,12 +25,27 @@ def takes_secrets(flow: Flow[Any, Any]) -> bool:
 
 def masked_input(flow: Flow[Any, Any], value: Any) -> Any:
     """Return an input with a mask for each part that may be a secret."""
+    if _ITEM_FLOW in flow.__dict__:
+        return masked_items(flow, value.inputs)
     if type(value) is ExternalInput:
         value = value.value
     if type(value) is CallArguments:
         return value  # validation has made it, or Python code that has the secrets' own classes
     secrets = _secrets_of(flow, by_name=type(value) is NamedInput)
     return value if secrets is None else secrets.masked(value)
+
+
+def note_item_flow(whole: Flow[Any, Any], item_flow: Flow[Any, Any]) -> Flow[Any, Any]:
+    """Record that a flow validates and runs another one on each of its `value.inputs`."""
+    if takes_secrets(item_flow):
+        whole.__dict__[_ITEM_FLOW] = item_flow
+    return whole
+
+
+def masked_items(whole: Flow[Any, Any], inputs: Sequence[Any]) -> Sequence[Any]:
+    """Return the inputs of a flow of `note_item_flow` without their secrets."""
+    item_flow = whole.__dict__.get(_ITEM_FLOW)
+    return inputs if item_flow is None else [masked_input(item_flow, each) for each in inputs]
 
 
 def _secrets_of(flow: Flow[Any, Any], *, by_name: bool) -> SecretType | None:

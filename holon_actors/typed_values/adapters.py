@@ -41,6 +41,12 @@ def check_of(hint: Any, *, keep_undeclared: bool = False, by_name: bool = False)
     return check if secrets is None else hiding_secrets(check, secrets)
 
 
+def has_secrets(hint: Any) -> bool:
+    """Return whether a type has one of pydantic's secrets at any depth."""
+    adapter = adapter_of(hint, any_class=True)
+    return adapter is not None and secret_type(adapter.core_schema) is not None
+
+
 def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_name: bool) -> Check:
     schema = with_arrays(with_compact_dates(adapter.core_schema), hint)
     if keep_undeclared:

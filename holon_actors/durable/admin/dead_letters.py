@@ -10,7 +10,8 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
+from holon_actors.durable.admin.plain_values import Plain, plain_message
+from holon_actors.durable.admin.secret_flows import read_secret_flows, shown_input
 from holon_actors.durable.codec import error_text, error_traceback
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
@@ -74,7 +75,8 @@ async def list_dead_letters(
     while size := _PAGE if limit is None else min(_PAGE, limit - len(found)):
         async with connection.time_limit():
             (rows,) = (await connection.read([Range(start, keys.after(DEAD_LETTERS), size)])).rows
-        found += map(_info_of, rows)
+            secret_flows = await read_secret_flows(connection)
+        found += (_info_of(row, secret_flows) for row in rows)
         if len(rows) < size:
             break
         start = rows[-1].key + b"\x00"
@@ -85,7 +87,7 @@ async def find_dead_letter(connection: StoreConnection, letter_id: str) -> DeadL
     """Return the dead letter with an id, or None."""
     async with connection.time_limit():
         (row,) = await connection.get([_key_of(letter_id)])
-    return None if row is None else _info_of(row)
+        return None if row is None else _info_of(row, await read_secret_flows(connection))
 
 
 async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
@@ -146,13 +148,13 @@ def _key_of(letter_id: str) -> bytes:
     return DEAD_LETTERS + (bytes.fromhex(letter_id) if _ID.fullmatch(letter_id) else b"")
 
 
-def _info_of(row: Row) -> DeadLetterInfo:
+def _info_of(row: Row, secret_flows: frozenset[str]) -> DeadLetterInfo:
     letter = DeadLetter.of(row.value)
     head = sender = None
     if letter.kind == "job":
         submitted = Submitted.of(letter.content)
         head = Head.of(submitted.head)
-        message = plain_of(JobInput.of(submitted.given).value)
+        message = shown_input(JobInput.of(submitted.given).value, head.flow, secret_flows)
     else:
         stored = Stored.of(letter.content)
         sender = Name(*stored.sender) if stored.sender else None

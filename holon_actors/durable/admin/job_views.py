@@ -10,6 +10,7 @@ from typing import Any
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
+from holon_actors.durable.admin.secret_flows import read_secret_flows, shown_input
 from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
 from holon_actors.durable.codec import error_traceback
 from holon_actors.durable.entities import Hosts
@@ -171,10 +172,13 @@ def _events(rows: Sequence[Row], *, with_values: bool) -> list[dict[str, Any]]:
 
 async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     """Return the input of a job, and its result if it is done."""
-    given, outcome_row = await jobs.connection.get([keys.job_input(job_id), keys.outcome(job_id)])
+    wanted = [keys.head(job_id), keys.job_input(job_id), keys.outcome(job_id)]
+    head, given, outcome_row = await jobs.connection.get(wanted)
     found = {}
-    if given is not None:
-        found["input"] = json_text(plain_of(JobInput.of(given.value).value).value)
+    if head is not None and given is not None:
+        secret_flows = await read_secret_flows(jobs.connection)
+        shown = shown_input(JobInput.of(given.value).value, Head.of(head.value).flow, secret_flows)
+        found["input"] = json_text(shown.value)
     if outcome_row is not None and not (outcome := Outcome.of(outcome_row.value)).is_error:
         found["result"] = json_text(plain_of(outcome.data).value)
     return found

@@ -38,7 +38,7 @@ from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
 from holon_actors.flows.shape import entry_of
-from holon_actors.typed_values.adapters import adapter_of, check_of
+from holon_actors.typed_values.adapters import adapter_of, check_of, has_secrets
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import (
@@ -50,7 +50,6 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.to_json import dump_json, in_order, plain
-from holon_actors.util.secret_types import secret_type
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -61,6 +60,7 @@ __all__ = [
     "classes_defined",
     "dump",
     "dump_input",
+    "is_validated",
     "load",
     "load_as",
     "load_exact",
@@ -202,6 +202,11 @@ def dump_input(value: object, *, validated: bool) -> bytes:
     return _dump(value, _VALIDATED if validated else 0, any_class=not validated)
 
 
+def is_validated(data: bytes) -> bool:
+    """Return whether a job's input was stored after its flow had validated it."""
+    return len(data) >= _HEADER_SIZE and bool(data[1] & _VALIDATED)
+
+
 def _dump(value: object, flags: int, any_class: bool) -> bytes:
     try:
         data = encode(value, _TYPED, VALUE_BYTES_MAX - _HEADER_SIZE, any_class=any_class)
@@ -325,7 +330,7 @@ class _Validator:
     def __init__(self, hint: Any) -> None:
         self._adapter = adapter_of(hint, any_class=True)
         self._check = check_of(hint, keep_undeclared=True)
-        self._has_secrets = self._adapter and secret_type(self._adapter.core_schema) is not None
+        self._has_secrets = has_secrets(hint)
 
     def convert(self, value: Any) -> Any:
         """Return the value as the hint has it. Raises `ValueError`."""
