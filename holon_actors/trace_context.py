@@ -8,7 +8,7 @@ a new trace starts, as the standard requires. W3C `baggage` is propagated unchan
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 
@@ -64,6 +64,15 @@ class TraceContext:
         if not parent:
             return None
         return cls.parse(parent, headers.get("tracestate", ""), headers.get("baggage", ""))
+
+    @classmethod
+    def _of_parts(cls, parts: Sequence[str] | None) -> TraceContext | None:
+        """Return the context that `_parts` has described, if any."""
+        return cls.parse(*parts[:3]) if parts else None
+
+    def _parts(self) -> list[str]:
+        """Return the headers as they are stored: `traceparent`, `tracestate` and `baggage`."""
+        return [self.traceparent, self.state, self.baggage]
 
     def headers(self) -> dict[str, str]:
         """Return all headers for the next hop."""

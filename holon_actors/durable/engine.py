@@ -37,6 +37,7 @@ from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.resources import CLASS_RESOURCES, resource
 from holon_actors.flows.running import NO_ORIGIN, current_caller, current_origin, current_step
 from holon_actors.runtime import Engine, EngineClosed
+from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.nesting import current_execution, held_permits, inherited_deadline
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.addresses import store_at
@@ -201,6 +202,7 @@ class DurableEngine(JobClient):
         await self._open()  # so that a store that cannot be used starts nothing
         system = self._given_system or (self._given_engine and self._given_engine.system)
         self.system = system or await self._parts.enter_async_context(ActorSystem("durable"))
+        offer_for_tracing(self.system)
         context = _clean_context(self)
         engine = self._given_engine or Engine(
             max_concurrency=self.max_concurrency,

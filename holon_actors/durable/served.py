@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
@@ -29,12 +30,15 @@ from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.stages import is_durable
 from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine, EngineClosed
+from holon_actors.runtime.flow_spans import tracer_of
 from holon_actors.runtime.options import level_of
 from holon_actors.serving import errors
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.jobs import JobState, job_id_of
 from holon_actors.serving.rejections import is_rejection, rejection_code
+from holon_actors.telemetry.tracer import Tracer
+from holon_actors.trace_context import current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -79,6 +83,7 @@ class ServedJobs:
         self._waits: dict[asyncio.Timeout, asyncio.Task[Any] | None] = {}
         self._has_drained = False
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._engine: Engine | None = None  # the server's
 
     @property
     def unavailable_reason(self) -> str | None:
@@ -111,6 +116,7 @@ class ServedJobs:
             raise EngineClosed("durable", durable.state)
         self._has_drained = False
         self._loop = asyncio.get_running_loop()
+        self._engine = engine
         if durable.state == "new":
             _users.setdefault(durable, _Users())
         users = self._users = _users.get(durable)
@@ -216,11 +222,21 @@ class ServedJobs:
 
     async def answer(self, call: Call, served: ServedFlow, data: Any, wait_s: float) -> Answer:
         """Store the job of a call, and wait for it. See `Call.job_wait`."""
-        flow = served.flow
         key = call.idempotency_key
-        jobs = self.durable._jobs
-        job_id = call.job_id or (jobs.connection.rng.randbytes(16).hex() if key is None else None)
+        rng = self.durable._jobs.connection.rng
+        job_id = call.job_id or (rng.randbytes(16).hex() if key is None else None)
         job_id = job_id or job_id_of(call.caller, key)
+        tracer = None if self._engine is None else tracer_of(self._engine)
+        answer = partial(self._answer, call, served, job_id, data, wait_s)
+        return await (
+            answer() if tracer is None else _in_span(tracer, call, served, job_id, answer)
+        )
+
+    async def _answer(
+        self, call: Call, served: ServedFlow, job_id: str, data: Any, wait_s: float
+    ) -> Answer:
+        flow = served.flow
+        jobs = self.durable._jobs
         try:
             check_id("idempotency-key", job_id)
             name = self._names.get(flow, served.name)
@@ -349,6 +365,34 @@ class ServedJobs:
             each.version: each.flow for each in catalog if each.name == head.flow
         }
         return versions.get(head.version) or next(reversed(versions.values()), None)
+
+
+async def _in_span(
+    tracer: Tracer,
+    call: Call,
+    served: ServedFlow,
+    job_id: str,
+    answer: Callable[[], Awaitable[Answer]],
+) -> Answer:
+    """Answer a call within its span, below which is that of its job."""
+    own = call.span = call.span if call.trace is None else tracer.join(call.trace)
+    current_trace.set(own)
+    if own is None or not own.sampled:
+        return await answer()
+    if call.on_span is not None:
+        call.on_span(own)
+    began = tracer.clock()
+    error: BaseException | str | None = "cancelled"
+    try:
+        answered = await answer()
+        error = answered.error
+    except Exception as raised:
+        error = raised
+        raise
+    finally:
+        parent_id = "" if call.trace is None else call.trace.span_id
+        tracer.record(own, parent_id, served.name, "served", began, error, {"job_id": job_id})
+    return answered
 
 
 def _share(engine: Engine, durable: DurableEngine, *, is_alone: bool) -> None:

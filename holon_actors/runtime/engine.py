@@ -33,6 +33,7 @@ from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread, annotate
 from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.handle import Handle
 from holon_actors.runtime.isolation import IsolationResolver
@@ -228,6 +229,7 @@ class Engine:
         async with AsyncExitStack() as undo:
             if self._given_system is None:
                 await undo.enter_async_context(self.system)
+            offer_for_tracing(self.system)
             self._supervisor = self.system.spawn(
                 EngineSupervisor,
                 self,

@@ -7,21 +7,35 @@ An execution that belongs to such a trace is recorded like one that was submitte
 from __future__ import annotations
 
 from asyncio import Future
+from collections.abc import Callable
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.trace import Trace
-from holon_actors.telemetry.tracer import SpanKind, Tracer, current_tracer
+from holon_actors.telemetry.tracer import SpanKind, Tracer, current_tracer, error_line
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.runtime.engine import Engine
 
-__all__ = ["follow_call", "trace_execution", "tracer_of"]
+__all__ = ["follow_call", "offer_for_tracing", "system_recorder", "trace_execution", "tracer_of"]
 
 # That of `Execution` is for flows that wait for others.
 _add_done_callback = Future.add_done_callback
+
+# Set by a server that exports traces. An engine may have work, such as jobs that it takes over,
+# before the server has started.
+system_recorder: ContextVar[Callable[[ActorSystem], None] | None] = ContextVar(
+    "holon_system_recorder", default=None
+)
+
+
+def offer_for_tracing(system: ActorSystem) -> None:
+    """Have the system of a starting engine recorded, if it belongs to a server with traces."""
+    if (record := system_recorder.get()) is not None:
+        record(system)
 
 
 def tracer_of(engine: Engine) -> Tracer | None:
@@ -38,7 +52,8 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
     above = context.get(current_trace)
     if above is None:
         above = tracer.draw()
-        above.span_id = ""  # no span is above those of the flow
+        if above.sampled:  # else it is passed on as it is, and must be valid
+            above.span_id = ""  # no span is above those of the flow
         context.run(current_trace.set, above)
     if not above.sampled:
         return
@@ -55,11 +70,14 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
 def _record_nodes(
     execution: Execution[Any], trace: Trace, above: TraceContext, tracer: Tracer
 ) -> None:
-    if not trace.spans:  # it never began, or its process was lost
-        own = above.child(tracer.rng)
-        _record_whole(execution, own, above.span_id, "node", tracer)
+    spans = trace.spans
+    if trace._open:
+        now_s = tracer.clock() - execution.submitted
+        spans = (*trace._with_unfinished(now_s, _error_of(execution) or "unfinished"),)
+    if not spans:  # it never began, or its process was lost
+        _record_whole(execution, trace._context_of(0), above.span_id, "node", tracer)
         return
-    for span in trace.spans:
+    for span in spans:
         began = execution.submitted + span.start
         tracer.record(
             trace._context_of(span.id),
@@ -87,8 +105,13 @@ def follow_call(
 def _record_whole(
     execution: Execution[Any], own: TraceContext, parent_id: str, kind: SpanKind, tracer: Tracer
 ) -> None:
-    error: BaseException | str | None = "cancelled"
-    if not execution.cancelled():
-        error = execution.exception()
+    error = _error_of(execution)
     name, began = execution.flow.meta.name, execution.submitted
     tracer.record(own, parent_id, name, kind, began, error, {"engine": execution.host.name})
+
+
+def _error_of(execution: Execution[Any]) -> str | None:
+    if execution.cancelled():
+        return "cancelled"
+    error = execution.exception()
+    return None if error is None else error_line(error)

@@ -15,6 +15,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from holon_actors.flows.probe import active_probe
+from holon_actors.telemetry.tracer import error_line
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.deprecation import deprecated
 from holon_actors.util.wire_names import wire_named
@@ -47,7 +48,7 @@ class Span:
 class Trace:
     """The spans of one execution, in the order in which they finished."""
 
-    __slots__ = ("_above", "_seed", "_spans", "flow", "submitted_ns")
+    __slots__ = ("_above", "_open", "_seed", "_spans", "flow", "submitted_ns")
 
     def __init__(self, flow: str, wall_ns: Callable[[], int] = time.time_ns) -> None:
         self.flow = flow
@@ -57,6 +58,7 @@ class Trace:
         # Of a trace that goes on elsewhere: what it belongs to, and where its ids begin.
         self._above: TraceContext | None = None
         self._seed = 0
+        self._open: dict[int, Span] = {}  # of such a trace: the spans that have not ended
 
     @property
     def spans(self) -> tuple[Span, ...]:
@@ -91,6 +93,16 @@ class Trace:
         return TraceContext(
             above.trace_id, f"{own:016x}", above.sampled, above.state, above.baggage
         )
+
+    def _with_unfinished(self, now_s: float, error: str) -> list[Span]:
+        """Return all spans. Those that have not ended fail now, as others may be below them."""
+        unfinished = dict(self._open)  # first, as a thread may still end some
+        spans = list(self._spans)
+        for span in spans:
+            unfinished.pop(span.id, None)
+        return spans + [
+            replace(span, duration=now_s - span.start, error=error) for span in unfinished.values()
+        ]
 
     def _add(self, span: Span) -> None:
         """Append a span of this process. The span's id must be `_next_id()` or higher."""
@@ -221,6 +233,10 @@ class SpanRecorder:
         if self._trace._above is not None:
             span.outer = current_trace.get()
             current_trace.set(self._trace._context_of(number))
+            parent = None if span.enclosing is None else span.enclosing.id
+            self._trace._open[number] = Span(
+                number, parent, path, flow.label, span.start, 0.0, "failed", None, self._attempt
+            )
         return value
 
     def exit(self, path: str, flow: Flow[Any, Any], result: Any) -> None:
@@ -229,15 +245,13 @@ class SpanRecorder:
 
     def fail(self, path: str, flow: Flow[Any, Any], error: BaseException) -> None:
         """Close the span of a node that raised an error."""
-        self._close(path, flow, f"{type(error).__name__}: {error}")
+        self._close(path, flow, error_line(error))
 
     def _close(self, path: str, flow: Flow[Any, Any], error: str | None) -> None:
         span = _innermost.get()
         assert span is not None
         enclosing = span.enclosing
         _innermost.set(enclosing)
-        if self._trace._above is not None:
-            current_trace.set(span.outer)
         self._trace._add(
             Span(
                 id=span.id,
@@ -251,3 +265,6 @@ class SpanRecorder:
                 attempt=self._attempt,
             )
         )
+        if self._trace._above is not None:
+            current_trace.set(span.outer)
+            self._trace._open.pop(span.id, None)

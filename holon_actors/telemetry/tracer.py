@@ -21,11 +21,12 @@ from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.random_source import RandomSource
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Attributes", "SpanKind", "SpanRecord", "Tracer", "current_tracer", "hop"]
+__all__ = ["Attributes", "SpanKind", "SpanRecord", "Tracer", "current_tracer", "error_line", "hop"]
 
-# A run of a flow's node; a message in its handler; a call that came in, and one that went out.
 Attributes: TypeAlias = Mapping[str, str | int | float]
-SpanKind: TypeAlias = Literal["node", "message", "served", "call"]
+# A run of a flow's node; a message in its handler; a call that came in, and one that went out; a
+# durable job.
+SpanKind: TypeAlias = Literal["node", "message", "served", "call", "job"]
 
 # With a sample, messages that are recorded in a second, and those of one trace. What is beyond them
 # goes on without a trace.
@@ -51,6 +52,7 @@ class SpanRecord:
     end: float
     error: str = ""
     attributes: Attributes = field(default_factory=dict)
+    links: tuple[tuple[str, str], ...] = ()  # trace id and span id of causes in other traces
 
     @property
     def duration(self) -> float:
@@ -63,7 +65,8 @@ class Tracer:
     called on any thread, and must not block.
 
     `sample` is the share of traces to record, from 0 to 1. `clock` returns seconds, and `wall`
-    is the time of day, in seconds since 1970.
+    is the time of day, in seconds since 1970. Without `follows_callers`, the decision of a caller
+    is replaced by one that depends on the id of the trace.
     """
 
     __slots__ = (
@@ -74,6 +77,7 @@ class Tracer:
         "_scale",
         "clock",
         "finished",
+        "follows_callers",
         "labels",
         "left",
         "rng",
@@ -90,7 +94,9 @@ class Tracer:
         rng: RandomSource,
         clock: Callable[[], float],
         wall: float,
+        follows_callers: bool = True,
     ) -> None:
+        self.follows_callers = follows_callers
         self.system = system
         self.sample = sample
         self.finished = finished
@@ -146,8 +152,19 @@ class Tracer:
     def draw(self) -> TraceContext:
         """Return a new trace, which is recorded or not."""
         begun = TraceContext.begin(self.rng)
-        begun.sampled = self.rng.random() < self.sample
+        begun.sampled = self._is_in_sample(begun.trace_id)
         return begun
+
+    def join(self, caller: TraceContext) -> TraceContext:
+        """Return the span of a call that has come in with a trace."""
+        own = caller.child(self.rng)
+        if not self.follows_callers:
+            own.sampled = self._is_in_sample(own.trace_id)
+        return own
+
+    def _is_in_sample(self, trace_id: str) -> bool:
+        """Decide as the ratio sampler of OpenTelemetry's SDK does, so that services agree."""
+        return int(trace_id[16:], 16) < self.sample * 2**64
 
     def record(
         self,
@@ -159,10 +176,11 @@ class Tracer:
         error: BaseException | str | None = None,
         attributes: Attributes = _NONE,
         ended: float | None = None,
+        links: tuple[tuple[str, str], ...] = (),
     ) -> None:
         """Record the span `context`, which ends now or at `ended`. Times are those of `clock`."""
         if isinstance(error, BaseException):
-            error = f"{type(error).__name__}: {error}"
+            error = error_line(error)
         end = self.clock() if ended is None else ended
         origin_s = self._origin_s
         self.finished(
@@ -177,8 +195,17 @@ class Tracer:
                 origin_s + end,
                 error or "",
                 attributes,
+                links,
             )
         )
+
+
+def error_line(error: BaseException) -> str:
+    """Return the class and the text of an error."""
+    try:
+        return f"{type(error).__name__}: {error}"
+    except Exception:  # noqa: BLE001  # of the user's `__str__`
+        return type(error).__name__
 
 
 # For code that has no actor system at hand, such as a client of HTTP in a flow.

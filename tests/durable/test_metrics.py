@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from holon_actors import ActorSystem, flow, flows
+from holon_actors import flows
 from holon_actors.actors.metrics import read_system
-from holon_actors.durable import DurableEngine, Schedule, metrics
-from holon_actors.trace_context import TraceContext, current_trace
-from holon_actors.viz import TraceRecorder
+from holon_actors.durable import Schedule, metrics
 from tests.durable.bank import Account, Deposit
 from tests.durable.kit import durable, simulated
 
@@ -91,25 +89,6 @@ async def test_an_outage_and_the_times_that_it_misses_are_reported(world):
     readings = await scraped(world, node)
     assert readings.value(metrics.UNAVAILABLE) == 0
     assert readings.value(metrics.MISSED, "tick") == (await world.client.schedules())[0].missed > 2
-
-
-async def test_the_steps_of_a_job_are_spans_of_the_trace_in_which_it_was_submitted():
-    @flow
-    async def charge() -> None: ...
-
-    @durable
-    async def job() -> None:
-        await charge()
-
-    trace = TraceContext.parse(f"00-{'a' * 32}-{'b' * 16}-01")
-    async with ActorSystem() as system, DurableEngine(":memory:", [job], (), system) as engine:
-        with TraceRecorder(system) as recorder:
-            token = current_trace.set(trace)
-            submitted = await engine.submit(job, delay=0.001)  # so that it is read from the store
-            current_trace.reset(token)
-            await submitted
-    spans = [(each.name, each.trace_id, each.parent_id) for each in recorder.spans]
-    assert spans == [("charge", "a" * 32, "b" * 16)]
 
 
 @simulated

@@ -7,6 +7,7 @@ from holon_actors.durable.claiming.crashed_code import (
     CrashedCode,
 )
 from holon_actors.durable.claiming.held_jobs import HeldJobs
+from holon_actors.durable.claiming.job_spans import JobSpans
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits
 from holon_actors.durable.claiming.next_jobs import NextJobs
@@ -27,6 +28,7 @@ __all__ = [
     "Claim",
     "CrashedCode",
     "HeldJobs",
+    "JobSpans",
     "Leases",
     "Limits",
     "NextJobs",

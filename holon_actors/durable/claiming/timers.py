@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
+from holon_actors.durable.claiming.job_spans import JobSpans
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.owned_jobs import OwnedJobs
 from holon_actors.durable.client import Unreadable, read_records, records_to_stop
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import INBOX_MARKERS, decisions, keys, unpack
+from holon_actors.durable.rows import INBOX_MARKERS, Head, decisions, keys, unpack
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Row, Write
 
@@ -28,12 +29,15 @@ class Timers:
         owned: OwnedJobs,
         unreadable: Unreadable,
         retention_s: float,
+        spans: JobSpans,
     ) -> None:
         self._connection = connection
         self._leases = leases
         self._owned = owned
         self._unreadable = unreadable
         self._retention_s = retention_s
+        self._spans = spans
+        self._due_spans: dict[int, Head] = {}  # by the row version of the write that takes each
         self._start = keys.TIMERS  # behind the rows that are for other engines
 
     def due_range(self) -> Range:
@@ -55,10 +59,15 @@ class Timers:
         ]
         found = await self._connection.get(wanted, retry_config_errors=True)
         writes = []
+        self._due_spans = due_spans = {}
         for at, (job, timers) in enumerate(by_job.items()):
             writes += await self._writes_for(job, timers, *found[3 * at : 3 * at + 3])
         applied = [self._connection.write(write, retry_config_errors=True) for write in writes]
-        return any(await asyncio.gather(*applied)) or is_full
+        results = await asyncio.gather(*applied)
+        for write, is_applied in zip(writes, results, strict=True):
+            if is_applied and write.stamp in due_spans:
+                self._spans.record(due_spans[write.stamp])
+        return any(results) or is_full
 
     def _notify_owned_jobs(self, rows: Sequence[Row]) -> dict[tuple[str, bytes], list[Row]]:
         """Pass markers to the jobs in memory. Returns the rows of other jobs, by id and nonce."""
@@ -112,13 +121,18 @@ class Timers:
                 has_message=bool(markers),
                 records=records,
             )
+        has_ended = head.status in FINISHED and not head.is_being_deleted
+        has_span = has_ended and self._spans.tracer() is not None and job.take_due_span()
         if not job.needs_write:  # its next owner reads the inbox
             return [
                 Write(each.key, each.stamp, connection.new_row_version(), None) for each in markers
             ]
         for each in markers:
             job.put(each.key, None)
-        return [job.write(connection.new_row_version())]
+        write = job.write(connection.new_row_version())
+        if has_span:
+            self._due_spans[write.stamp] = head
+        return [write]
 
     def _is_other_engine(self, engine_id: str | None) -> bool:
         return engine_id != self._leases.engine_id and engine_id in self._leases.holders

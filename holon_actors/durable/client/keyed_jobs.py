@@ -81,7 +81,7 @@ def _replace(
     queued: JobRows, new: NewJob, now: float, delay_s: float, timeout_s: float | None
 ) -> None:
     head = queued.head
-    for name in ("digests", "caller", "priority", "version", "any_version"):
+    for name in ("digests", "caller", "priority", "version", "any_version", "span"):
         setattr(head, name, getattr(new.head, name))
     queued.put(keys.job_input(head.id), new.given.packed())
     start = max(min(now + delay_s, head.created_at + _POSTPONED_MAX * delay_s), now)

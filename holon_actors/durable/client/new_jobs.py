@@ -7,7 +7,7 @@ from typing import Any
 
 from holon_actors.durable.codec import encode_input, values
 from holon_actors.durable.replay import compiled
-from holon_actors.durable.rows import Head, JobInput, JobRows, Record, child_nonce, keys
+from holon_actors.durable.rows import Head, JobInput, JobRows, JobSpan, Record, child_nonce, keys
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.serving.catalog import Catalog
@@ -126,8 +126,10 @@ def _of_this_call(head: Head, value: bytes) -> NewJob:
     given = JobInput(
         value,
         values.dump(dict(context), any_class=True) if context else None,
-        None if trace is None else [trace.traceparent, trace.state, trace.baggage],
+        None if trace is None else trace._parts(),
     )
+    if trace is not None:
+        head.span = [*JobSpan.below(trace, head.nonce)]
     return NewJob(head, given)
 
 

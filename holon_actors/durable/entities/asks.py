@@ -16,6 +16,7 @@ from holon_actors.durable.entities.effects import asking_entity
 from holon_actors.durable.entities.held_asks import HeldAsks
 from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
+from holon_actors.durable.entities.turn_spans import TurnSpan
 from holon_actors.durable.entities.turns import Handled, Outcome
 from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
@@ -194,7 +195,9 @@ class Asks:
             given_id = None if ask.id is None else [*SendId(ask.id, ask.digest, ask.job, None)]
             sender = None if ask.sender is None else [*ask.sender]
             now = self._host.connection.now()
-            stored = Stored(ask.data, now, sender, id=given_id, version=ask.version)
+            stored = Stored(
+                ask.data, now, sender, id=given_id, version=ask.version, trace=ask.trace
+            )
             activation.add_dead_letter("ask", stored, error, ask.crashes)
         self._reply(turn, failed(error))
 
@@ -208,7 +211,11 @@ class Asks:
     def _run(self, turn: Turn) -> Awaitable[None] | None:
         activation = self._activation
         load = partial(load_ask, turn.ask.data, activation.kind.cls)
-        outcome = activation.turns.handle(load, turn.ask.sender, has_caller=True)
+        if (tracer := self._host.system._tracer) is None:
+            outcome = activation.turns.handle(load, turn.ask.sender, has_caller=True)
+        else:
+            span = TurnSpan(tracer, activation.name, "ask", turn.ask.trace)
+            outcome = span.handle(activation.turns, load, turn.ask.sender)
         if type(outcome) is Handled:
             self._conclude(turn, outcome)
             return None

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.client import NewJob, check_id, new_job
 from holon_actors.durable.codec import values
-from holon_actors.durable.rows import Name
+from holon_actors.durable.rows import JobSpan, Name
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.typed_values.setting_checks import require
@@ -52,6 +52,7 @@ class Effects:
         "jobs",
         "messages",
         "reminders",
+        "trace",
     )
 
     def __init__(
@@ -64,6 +65,7 @@ class Effects:
         self.jobs: list[NewJob] = []
         self.events: list[bytes] = []
         self.is_deleted = False
+        self.trace: list[str] | None = None  # of the turn, for its messages and reminders
         self._rng = rng
         self._name_of = name_of
 
@@ -108,6 +110,9 @@ class Effects:
         check_id("submit(id)", job_id)
         job = new_job(job_id, self._rng.randbytes(16), flow, data, name=self._name_of(flow))
         job.head.subscriber = [*self.entity] if notify else None
+        if notify and job.head.span is not None and job.given.trace is not None:
+            _, state, baggage = job.given.trace
+            job.head.span = [*JobSpan.of(job.head.span)._replace(state=state, baggage=baggage)]
         self.jobs.append(job)
         return job_id
 

@@ -102,6 +102,7 @@ class EntityHost:
     """The activations of one engine."""
 
     gateway: EntityGateway
+    system: ActorSystem
 
     def __init__(
         self,
@@ -164,6 +165,7 @@ class EntityHost:
 
     async def start(self, system: ActorSystem) -> None:
         """Open the resources of the entities, and announce the hosted types in the lease."""
+        self.system = system
         for kind in self.types.values():
             for hook in kind.needs:
                 await self.resources_of(kind, hook)

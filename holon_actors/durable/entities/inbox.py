@@ -8,13 +8,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from holon_actors.actors.kernel.message import DeadLetterSuppression
 from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES
 from holon_actors.durable.codec import dump_error, error_text, values
 from holon_actors.durable.entities.entity import JobUpdate
 from holon_actors.durable.entities.json_messages import load_ask
+from holon_actors.durable.entities.turn_spans import TurnSpan
 from holon_actors.durable.entities.turns import Handled, Outcome
 from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
@@ -47,7 +48,7 @@ class _Due(NamedTuple):
     reminder: Reminder | None = None
 
     @property
-    def kind(self) -> str:
+    def kind(self) -> Literal["message", "reminder"]:
         return "message" if self.reminder is None else "reminder"
 
 
@@ -201,7 +202,10 @@ class Inbox:
         activation = self._activation
         load = partial(message_of, due.stored, activation.kind.cls)
         outcome: Any = None if activation.turns.is_started else await activation.start()
-        if outcome is None:
+        if outcome is None and (tracer := self._host.system._tracer) is not None:
+            span = TurnSpan(tracer, activation.name, due.kind, (due.reminder or due.stored).trace)
+            outcome = span.handle(activation.turns, load, due.stored.sender)
+        elif outcome is None:
             outcome = activation.turns.handle(load, due.stored.sender, has_caller=False)
         if not isinstance(outcome, Outcome):
             outcome = await activation.finish(outcome)

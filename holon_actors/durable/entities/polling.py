@@ -159,6 +159,7 @@ class EntityPoller:
             puts = [(entity_layouts.DEAD_LETTERS + row.key[1:], letter.packed())]
         elif job.head.subscriber is not None and other.status in (*FINISHED, "paused"):
             update = _update_of(other, outcomes, snapshot.now)
+            update.trace = job.given.trace
             puts = entity_layouts.delivery(name, update, keys.number(connection.new_row_version()))
         removal = Write(row.key, row.stamp, connection.new_row_version(), None, puts)
         if await connection.write(removal, retry_config_errors=True) and error is not None:

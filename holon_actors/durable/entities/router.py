@@ -55,6 +55,7 @@ from holon_actors.durable.rows import (
     keys,
 )
 from holon_actors.storage.store import ABSENT, Write
+from holon_actors.trace_context import current_trace
 from holon_actors.util.backoff import backoff_s
 
 __all__ = ["Router", "client_system"]
@@ -248,6 +249,7 @@ class Router:
         remaining_s = None if deadline == inf else deadline - self.connection.loop.time()
         token = self._new_token(remaining_s) if last is None else last.token
         number = 0 if last is None else last.attempt + 1
+        trace = current_trace.get()
         search.last = AskEntity(
             search.name.type,
             search.name.key,
@@ -264,6 +266,7 @@ class Router:
             search.sent_until,
             search.version,
             len(search.lost),
+            None if trace is None else trace._parts(),
         )
         return search.last
 
@@ -410,6 +413,8 @@ class Router:
         """See `EntityRef.send`."""
         version = options.version or self._versions.get(name.type, 0)
         stored = Stored(values.dump(message), 0.0, version=version)
+        if (trace := current_trace.get()) is not None:
+            stored.trace = trace._parts()
         digest = b"" if options.id is None else _digest_of(message)
         limit = self.connection.time_limit(options.id) if options.job is None else nullcontext()
         self._sends.note(name)

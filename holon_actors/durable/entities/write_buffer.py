@@ -93,7 +93,7 @@ class WriteBuffer:
         head = self.head
         for to, data, version in effects.messages:
             head.sent_at = max(now, head.sent_at + 2e-6)
-            message = Stored(data, head.sent_at, [*self.name], version=version)
+            message = Stored(data, head.sent_at, [*self.name], version=version, trace=effects.trace)
             self._put_all(entity_layouts.delivery(to, message, self._unique()))
         self.submitted = []
         for job in effects.jobs:
@@ -114,7 +114,8 @@ class WriteBuffer:
                 self._set_reminder(name, None)
             else:
                 due = new.at if new.after_s is None else latest + new.after_s
-                self._set_reminder(name, Reminder(name, new.data, due or 0.0, new.every_s))
+                reminder = Reminder(name, new.data, due or 0.0, new.every_s, effects.trace)
+                self._set_reminder(name, reminder)
         if effects.reminders:
             self._plan_wake()
 
@@ -207,9 +208,8 @@ class WriteBuffer:
         else:
             intervals = floor((now - reminder.due) / reminder.every_s) + 1
             due = reminder.due + max(intervals, 1) * reminder.every_s
-            self._set_reminder(
-                reminder.name, Reminder(reminder.name, reminder.data, due, reminder.every_s)
-            )
+            later = Reminder(reminder.name, reminder.data, due, reminder.every_s, reminder.trace)
+            self._set_reminder(reminder.name, later)
         if had_failed:  # its inbox markers are gone, and later messages may not all be handled now
             self.put_inbox_marker()
         if had_failed or reminder is not None:

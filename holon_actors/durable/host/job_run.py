@@ -127,6 +127,7 @@ class JobRun:
         if self.is_closing:
             return
         self.journal.note_interruptions(records)
+        self._services.spans.open(self.head, given)
         self._program = Program(self._flow, self.head, given, records, self._services.context)
         self.journal.replay = self._program.replay
         self.operations.children.load(records)
@@ -564,6 +565,7 @@ class JobRun:
         else:
             self._release_rows(now)
         self._leave_crash_guard()
+        journal.rows.take_due_span()
         journal.rows.is_changed = True
 
     def _release_rows(self, now: float) -> None:

@@ -13,6 +13,7 @@ from holon_actors.durable.claiming import (
     Capacity,
     CrashedCode,
     HeldJobs,
+    JobSpans,
     Leases,
     NextJobs,
     Poller,
@@ -41,6 +42,7 @@ from holon_actors.durable.replay import Registry, can_find_cleanup
 from holon_actors.durable.rows import Head, JobRows, Outcome
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
+from holon_actors.runtime.flow_spans import tracer_of
 
 __all__ = ["JobRunner"]
 
@@ -76,6 +78,7 @@ class JobRunner:
         self.runs: dict[str, JobRun] = {}
         self.on_unloaded: Callable[[Head, Outcome | None], None] = lambda head, outcome: None
         self.report = Report()
+        self._spans = JobSpans(connection, partial(tracer_of, engine))
         self.crashed_code = CrashedCode()
         self.tasks = BackgroundTasks(connection.loop, context, self.id)
         self.time_slice = TimeSlice(connection.loop, connection.local_time, context)
@@ -104,6 +107,7 @@ class JobRunner:
             crashed_code=self.crashed_code,
             held_jobs=HeldJobs(registry, self.leases, self.capacity, steps.limits),
             report=self.report,
+            spans=self._spans,
             retention_s=retention_s,
         )
         self._waiting: dict[JobRun, None] = {}
@@ -123,7 +127,7 @@ class JobRunner:
         leases = self.leases
         unreadable = Unreadable()
         takeover = Takeover(connection, leases, self.runs, unreadable)
-        timers = Timers(connection, leases, self.runs, unreadable, self.retention_s)
+        timers = Timers(connection, leases, self.runs, unreadable, self.retention_s, self._spans)
         limits = self._services.steps.limits
         next_jobs = NextJobs(
             connection=connection,
@@ -216,6 +220,7 @@ class JobRunner:
         flow = self.registry.flow_of(head, self.leases.peers)
         is_next = self.capacity.may_start_now(head.flow) and not head.needs_place
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:
+            self._spans.open(head, job.given)  # it may be cancelled before it starts
             is_created = await connection.write(
                 job.write(connection.new_row_version()), retry_config_errors=retry_config_errors
             )
@@ -276,6 +281,8 @@ class JobRunner:
     def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
         """Note the last write of a job: it has finished or paused, or was released."""
         self.report.job_unloaded(head, outcome)
+        if head.span is not None and head.stopped_at is not None:
+            self._spans.record(head)
         if head.pause_reason == "flow-changed":
             self.changed_jobs.note_mismatch(head)
         self.on_unloaded(head, outcome)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextvars import Context
 from dataclasses import dataclass
 
-from holon_actors.durable.claiming import Capacity, CrashedCode, HeldJobs, Leases
+from holon_actors.durable.claiming import Capacity, CrashedCode, HeldJobs, JobSpans, Leases
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
@@ -31,4 +31,5 @@ class JobServices:
     crashed_code: CrashedCode
     held_jobs: HeldJobs
     report: Report
+    spans: JobSpans
     retention_s: float

@@ -18,7 +18,7 @@ from holon_actors.durable.replay.job_code import JobCode
 from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.tasks import current_job_task
-from holon_actors.durable.rows import Head, JobInput, Kind, Record
+from holon_actors.durable.rows import Head, JobInput, JobSpan, Kind, Record
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
 from holon_actors.flows import Flow, active_probe
@@ -106,7 +106,7 @@ class Program(Recorder):
         self.has_input = True
         self.input = value
         current_caller.set(head.caller)
-        current_trace.set((given.trace and TraceContext.parse(*given.trace)) or None)
+        current_trace.set(None if head.span is None else _trace_of(head.span, given))
         current_step.set(StepInfo(head.id, None, head.key))
         current_place.set(Place(self, head.nonce.hex()))
         active_probe.set(self)
@@ -303,6 +303,13 @@ class Program(Recorder):
         self._pause = self._pause or pause
         self._loop.is_unwinding = True
         raise Unwind
+
+
+def _trace_of(span: list[Any], given: JobInput) -> TraceContext:
+    trace = JobSpan.of(span).context()
+    if given.trace:
+        trace.state, trace.baggage = given.trace[1:3]
+    return trace
 
 
 def _key_of(call: Call) -> Key:

@@ -24,6 +24,7 @@ from holon_actors.durable.rows.job_rows import (
     marker_for,
     request_to,
 )
+from holon_actors.durable.rows.job_span import JobSpan
 from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue, QueueState, Turn, notice_for
 from holon_actors.durable.rows.layouts import (
     HOLON_VERSION,
@@ -69,6 +70,7 @@ __all__ = [
     "Head",
     "JobInput",
     "JobRows",
+    "JobSpan",
     "KeyLimits",
     "KeyQueue",
     "Kind",

@@ -180,6 +180,7 @@ class Stored(Layout):
     update: list[Any] | None = None
     id: list[Any] | None = None  # a `SendId`
     version: int = 0  # of the entity's class, in the code of the sender
+    trace: list[str] | None = None  # traceparent, tracestate and baggage
 
 
 @dataclass(slots=True)
@@ -190,6 +191,7 @@ class Reminder(Layout):
     data: bytes
     due: float
     every_s: float | None
+    trace: list[str] | None = None  # of the turn that has set it
 
 
 @dataclass(slots=True)

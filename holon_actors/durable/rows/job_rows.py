@@ -13,6 +13,7 @@ from hashlib import blake2b
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
+from holon_actors.durable.rows.job_span import JobSpan
 from holon_actors.durable.rows.key_queues import DueJob, notice_for
 from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
@@ -106,6 +107,7 @@ class JobRows:
         self._rows: dict[bytes, bytes | None] = {}
         self._records: dict[int, Record] = {}
         self._recipients: dict[bytes, None] = {}
+        self._has_due_span = False  # the next write has to announce that
 
     @classmethod
     def of(cls, row: Row) -> JobRows:
@@ -160,6 +162,9 @@ class JobRows:
         rows, self._rows = self._rows, {}
         for seq, record in self._records.items():
             rows[self._prefix + b"r" + keys.number(seq)] = record.packed()
+        if self._has_due_span:
+            self._has_due_span = False
+            self._recipients[pack(self.head.id, self.head.nonce)] = None
         for at, reference in enumerate(self._recipients):
             rows[INBOX_MARKERS + keys.number(row_version) + keys.number(at)] = reference
         self.has_sent_message = bool(self._recipients)
@@ -319,11 +324,24 @@ class JobRows:
             record.is_exempt = True
             self.save(record)
 
+    def take_due_span(self) -> bool:
+        """Note that the caller records the job's span after the next write. Returns False if none
+        is due.
+        """
+        if self.head.span is None or (span := JobSpan.of(self.head.span)).phase != "due":
+            return False
+        self.head.span = [*span._replace(phase="recorded")]
+        self._has_due_span = False
+        self.is_changed = True
+        return True
+
     def _notify(self, result: bytes, error: str | None, now: float) -> None:
         """Notify the subscribed entity, if any, of the job's new status."""
         head = self.head
         if head.subscriber is not None:
             update = Stored(result, now, None, [head.id, head.status, error])
+            if head.span is not None:
+                update.trace = JobSpan.of(head.span).context()._parts()
             for key, value in delivery(Name(*head.subscriber), update, head.nonce + keys.time(now)):
                 self.put(key, value)
 
@@ -334,6 +352,9 @@ class JobRows:
         head.stopped_at = now
         head.owner = head.ready_at = head.wake_at = head.pause_reason = head.held_by = None
         head.is_forced = False
+        if head.span is not None and (span := JobSpan.of(head.span)).sampled:
+            head.span = [*span.opened(now)._replace(phase="due")]
+            self._has_due_span = True
 
     def _forget_stop(self) -> None:
         head = self.head

@@ -126,6 +126,7 @@ class Head(Layout):
     has_place: bool = False  # in that queue
     shared_places: list[str] | None = None  # the flows of its ancestors
     is_unique: bool = False  # it was submitted with `if_queued`
+    span: list[Any] | None = None  # a `JobSpan`, if the job belongs to a trace
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
     def packed(self, format_number: int = FORMAT) -> bytes:

@@ -1,0 +1,89 @@
+"""The spans of the turns of entities. Nothing here is called while no traces are recorded."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextvars import copy_context
+from typing import Any, Literal
+
+from holon_actors.durable.entities.turns import Handled, Outcome, Turns
+from holon_actors.durable.rows import Name
+from holon_actors.telemetry.tracer import Tracer, current_tracer
+from holon_actors.trace_context import TraceContext, current_trace
+
+__all__ = ["TurnSpan"]
+
+Delivery = Literal["ask", "message", "reminder"]
+
+
+class TurnSpan:
+    """One turn in the trace of its message. A reminder may fire for years, so it starts a trace,
+    which links to the turn that has set it.
+    """
+
+    def __init__(
+        self, tracer: Tracer, entity: Name, delivery: Delivery, trace: list[str] | None
+    ) -> None:
+        self._tracer = tracer
+        self._entity = entity
+        self._delivery = delivery
+        self._name = entity.type  # and that of the message's class, once it is decoded
+        self._began = tracer.clock()
+        self._parent_id = ""
+        self._links: tuple[tuple[str, str], ...] = ()
+        cause = TraceContext._of_parts(trace)
+        if cause is None or delivery == "reminder":
+            self._own = tracer.draw()
+            if cause is not None and cause.sampled:
+                self._links = ((cause.trace_id, cause.span_id),)
+        else:
+            self._own = cause.child(tracer.rng)
+            self._own.sampled = cause.sampled and tracer.admits(cause)
+            self._parent_id = cause.span_id
+
+    def handle(
+        self, turns: Turns, load: Callable[[], Any], sender: Any
+    ) -> Outcome | Awaitable[Outcome]:
+        """Call `Turns.handle` within the span."""
+
+        def load_and_name() -> Any:
+            message = load()
+            self._name = f"{self._entity.type} {type(message).__name__}"
+            return message
+
+        context = copy_context()
+        context.run(current_trace.set, self._own)
+        context.run(current_tracer.set, self._tracer)
+        has_caller = self._delivery == "ask"
+        outcome = context.run(turns.handle, load_and_name, sender, has_caller=has_caller)
+        return self._finish(outcome) if isinstance(outcome, Outcome) else self._wait(outcome)
+
+    async def _wait(self, handler: Awaitable[Outcome]) -> Outcome:
+        try:
+            outcome = await handler
+        except BaseException:  # the entity is lost
+            self._record("cancelled")
+            raise
+        return self._finish(outcome)
+
+    def _finish(self, outcome: Outcome) -> Outcome:
+        if isinstance(outcome, Handled):
+            outcome.effects.trace = self._own._parts()
+        self._record(None if isinstance(outcome, Handled) else outcome)
+        return outcome
+
+    def _record(self, error: Exception | str | None) -> None:
+        if not self._own.sampled:
+            return
+        entity = self._entity
+        attributes = {"entity": entity.type, "key": entity.key, "delivery": self._delivery}
+        self._tracer.record(
+            self._own,
+            self._parent_id,
+            self._name,
+            "message",
+            self._began,
+            error,
+            attributes,
+            links=self._links,
+        )
