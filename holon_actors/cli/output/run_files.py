@@ -56,7 +56,7 @@ class RunFiles:
             return nullcontext()
         from holon_actors.viz import TraceRecorder  # noqa: PLC0415  # rarely wanted
 
-        return TraceRecorder(engine.system, file=self.trace)
+        return TraceRecorder(engine.system, sample=1.0, file=self.trace)
 
     def write_report(self, flow: str, run: FinishedRun | FlowFailed | FlowTimedOut) -> None:
         """Write the report of a run, if it is wanted. Raises `OutputRejected`."""

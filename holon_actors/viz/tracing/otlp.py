@@ -5,21 +5,29 @@ from __future__ import annotations
 import logging
 import threading
 from collections import deque
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.errors import MissingExtra
+from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.viz.tracing.environment import (
+    Collector,
+    collector_at,
+    configured_collector,
+    timeout_s,
+)
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan
 
     from holon_actors.telemetry.tracer import SpanRecord
 
-__all__ = ["OtlpExporter", "sender_class"]
+__all__ = ["OtlpExporter", "configured_exporter", "sender_class"]
 
 EVERY_S = 1.0
 BATCH = 512
 WAITING_MAX = 20_000  # spans; if the collector is slower, the oldest are dropped
 CLOSE_S = 30.0
+_KINDS = {"served": "SERVER", "call": "CLIENT", "message": "CONSUMER", "job": "CONSUMER"}
 
 _logger = logging.getLogger("holon_actors")
 
@@ -35,15 +43,37 @@ def sender_class() -> Any:
     return OTLPSpanExporter
 
 
+def _grpc_sender_class() -> Any:
+    try:
+        module = import_module("opentelemetry.exporter.otlp.proto.grpc.trace_exporter")
+    except ImportError as error:
+        raise ConfigError(
+            "the OTLP protocol grpc needs the package opentelemetry-exporter-otlp-proto-grpc:"
+            " install it, or set OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf and use port 4318"
+        ) from error
+    return module.OTLPSpanExporter
+
+
 class OtlpExporter:
-    """Sends spans to the OTLP endpoint at `url`, once a second. All work but to put a span into a
-    queue is done by a thread.
+    """Sends spans to a collector, once a second. All work but to put a span into a queue is done by
+    a thread.
+
+    The name of the service is `service`, or else that of the environment, `default_service` or that
+    of each span's actor system.
     """
 
-    def __init__(self, url: str, service: str | None = None) -> None:
-        self._service = service
-        path = "" if url.rstrip("/").endswith("/v1/traces") else "/v1/traces"
-        self._exporter = sender_class()(url.rstrip("/") + path)
+    def __init__(
+        self,
+        collector: str | Collector,
+        service: str | None = None,
+        default_service: str | None = None,
+    ) -> None:
+        if isinstance(collector, str):
+            collector = collector_at(collector)
+        sender = _grpc_sender_class() if collector.is_grpc else sender_class()
+        self._exporter = sender(collector.url, timeout=timeout_s())
+        self._resource_attributes = _resource_attributes(service, default_service)
+        self._has_warned = False
         self._resources: dict[str, Any] = {}  # by the name of the system
         self._waiting: deque[SpanRecord] = deque(maxlen=WAITING_MAX)
         self._ending = threading.Event()
@@ -67,6 +97,9 @@ class OtlpExporter:
 
     def _send(self) -> None:
         while self._waiting:
+            if len(self._waiting) >= WAITING_MAX and not self._has_warned:
+                self._has_warned = True
+                _logger.warning("spans are dropped, as they are made faster than they can be sent")
             count = min(len(self._waiting), BATCH)
             sent = self._send_batch([self._waiting.popleft() for _ in range(count)])
             if not sent and self._ending.is_set():  # each further batch would take as long
@@ -82,10 +115,18 @@ class OtlpExporter:
             return False
         return result is SpanExportResult.SUCCESS
 
-    def _converted(self, span: SpanRecord) -> ReadableSpan:
+    def _resource_of(self, system: str) -> Any:
         from opentelemetry.sdk.resources import Resource  # noqa: PLC0415
+
+        if system not in self._resources:
+            attributes = {"service.name": system, **self._resource_attributes}
+            self._resources[system] = Resource(_encodable_values(attributes))
+        return self._resources[system]
+
+    def _converted(self, span: SpanRecord) -> ReadableSpan:
         from opentelemetry.sdk.trace import ReadableSpan  # noqa: PLC0415
         from opentelemetry.trace import (  # noqa: PLC0415
+            Link,
             SpanContext,
             SpanKind,
             Status,
@@ -93,27 +134,61 @@ class OtlpExporter:
             TraceFlags,
         )
 
-        kinds = {"served": SpanKind.SERVER, "call": SpanKind.CLIENT, "message": SpanKind.CONSUMER}
-        resource = self._resources.get(span.system)
-        if resource is None:
-            resource = self._resources[span.system] = Resource(
-                {"service.name": self._service or span.system}
-            )
-
-        def context(span_id: str) -> SpanContext:
+        def context(trace_id: str, span_id: str) -> SpanContext:
             flags = TraceFlags(TraceFlags.SAMPLED)
-            return SpanContext(int(span.trace_id, 16), int(span_id, 16), False, flags)
+            return SpanContext(int(trace_id, 16), int(span_id, 16), False, flags)
 
-        # File names may have surrogates, with which the whole batch would be lost.
-        error = span.error.encode(errors="backslashreplace").decode()
+        error = _encodable(span.error)
+        attributes = {f"holon.{name}": value for name, value in span.attributes.items()}
         return ReadableSpan(
-            name=span.name,
-            context=context(span.span_id),
-            parent=context(span.parent_id) if span.parent_id else None,
-            resource=resource,
-            attributes={f"holon.{name}": value for name, value in span.attributes.items()},
-            kind=kinds.get(span.kind, SpanKind.INTERNAL),
+            name=_encodable(span.name),
+            context=context(span.trace_id, span.span_id),
+            parent=context(span.trace_id, span.parent_id) if span.parent_id else None,
+            resource=self._resource_of(span.system),
+            attributes=_encodable_values(attributes),
+            links=[Link(context(*each)) for each in span.links],
+            kind=SpanKind[_KINDS.get(span.kind, "INTERNAL")],
             status=Status(StatusCode.ERROR, error) if error else Status(StatusCode.UNSET),
             start_time=int(span.start * 1e9),
             end_time=int(span.end * 1e9),
         )
+
+
+def configured_exporter(
+    service: str | None, default_service: str | None = None
+) -> OtlpExporter | None:
+    """Return an exporter for the collector that the environment names, if there is one.
+
+    A platform may set those variables for all its programs, so a problem is only a warning.
+    """
+    collector = configured_collector()
+    try:
+        return None if collector is None else OtlpExporter(collector, service, default_service)
+    except Exception as error:  # noqa: BLE001  # the SDK raises all kinds for its variables
+        _logger.warning("the OTEL_* variables ask for traces, but none are sent: %s", error)
+        return None
+
+
+def _resource_attributes(service: str | None, default_service: str | None) -> dict[str, Any]:
+    """Return those of the environment. They have a `service.name` only if one is given."""
+    from opentelemetry.sdk.resources import Resource  # noqa: PLC0415
+
+    attributes: dict[str, Any] = dict(Resource.create().attributes)
+    configured = str(attributes.pop("service.name"))
+    if configured.partition(":")[0] == "unknown_service":
+        configured = ""
+    if name := service or configured or default_service:
+        attributes["service.name"] = name
+    return attributes
+
+
+def _encodable(text: str) -> str:
+    """File names and keys may have surrogates, with which the whole batch would be lost."""
+    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
+
+
+def _encodable_values(attributes: dict[str, Any]) -> dict[str, Any]:
+    return {
+        name: _encodable(value) if isinstance(value, str) else value
+        for name, value in attributes.items()
+    }

@@ -9,19 +9,21 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any, Protocol, Self
+from typing import Protocol, Self
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.tracing import trace_actors, untrace_actors
 from holon_actors.errors import ConfigError
 from holon_actors.telemetry.tracer import SpanRecord, Tracer
+from holon_actors.viz.tracing import environment
 from holon_actors.viz.tracing.chrome import write_chrome_trace
-from holon_actors.viz.tracing.otlp import OtlpExporter, sender_class
+from holon_actors.viz.tracing.otlp import OtlpExporter, configured_exporter, sender_class
 from holon_actors.viz.tracing.trace_text import trace_text
 
-__all__ = ["SpanExporter", "TraceRecorder"]
+__all__ = ["SpanExporter", "TraceRecorder", "record"]
 
 KEPT = 100_000
+KEPT_IF_EXPORTED = 10_000
 
 _logger = logging.getLogger("holon_actors")
 
@@ -38,27 +40,47 @@ class SpanExporter(Protocol):
         ...
 
 
+def record(
+    system: ActorSystem, sampler: environment.Sampler, finished: Callable[[SpanRecord], object]
+) -> None:
+    """Give the spans of a system to `finished`, until `untrace_actors`."""
+    is_off = sampler == environment.Sampler(0.0, follows_callers=False)
+    tracer = Tracer(
+        system.name,
+        sampler.share,
+        (lambda span: None) if is_off else finished,  # stored jobs may have decided otherwise
+        rng=system.rng,
+        clock=system._dispatcher.clock,
+        wall=time.time(),
+        follows_callers=sampler.follows_callers,
+    )
+    trace_actors(system, tracer)
+
+
 class TraceRecorder:
     """Records the traces of one or more actor systems during an `async with` or `with` block.
 
-    A trace has a span for each node of a flow, each message in its handler, and each call to
-    another host, and continues on that host if a recorder runs there too. Without a recorder,
-    tracing has no overhead.
+    A trace has a span for each node of a flow, each durable job, each message in the handler of
+    an actor or an entity, and each call to another host. It continues on that host if a recorder
+    runs there too. Without a recorder, tracing has no overhead.
 
     - `sample`: the share of traces that are recorded, from 0 to 1, decided where a trace starts
-      (head sampling).
+      (head sampling). By default `OTEL_TRACES_SAMPLER` decides, and without that all are recorded.
     - `otlp`: the URL of a collector, such as "http://127.0.0.1:4318". Needs the extra `viz`.
-    - `service`: the `service.name` that the collector gets; by default the name of each system.
+      Without `otlp`, `exporter` and `file`, spans go to `OTEL_EXPORTER_OTLP_ENDPOINT` if it is set.
+    - `service`: the `service.name` that the collector gets; by default `OTEL_SERVICE_NAME`, or the
+      name of each system.
     - `exporter`: any other object that receives the spans, see `SpanExporter`.
     - `file`: a file for Perfetto or `chrome://tracing`, written when the recorder stops.
 
-    `spans` holds the last 100,000 spans. Raises `ConfigError` and `MissingExtra`.
+    `spans` holds the last 100,000 spans, or 10,000 with `otlp` or `exporter` and no `file`. Raises
+    `ConfigError` and `MissingExtra`.
     """
 
     def __init__(
         self,
         *systems: ActorSystem,
-        sample: float = 1.0,
+        sample: float | None = None,
         otlp: str | None = None,
         exporter: SpanExporter | None = None,
         file: str | os.PathLike[str] | None = None,
@@ -66,12 +88,13 @@ class TraceRecorder:
     ) -> None:
         if not systems or not all(isinstance(system, ActorSystem) for system in systems):
             raise ConfigError("TraceRecorder(system): expected an actor system to record")
-        if not 0 <= sample <= 1:
+        if sample is not None and not 0 <= sample <= 1:
             raise ConfigError(f"TraceRecorder(sample={sample}): expected a number from 0 to 1")
         self._systems = systems
-        self._sample = sample
+        self._sampler = environment.sampler(1.0) if sample is None else environment.Sampler(sample)
         self._file = file
-        self._spans: deque[SpanRecord] = deque(maxlen=KEPT)
+        is_exported = file is None and (otlp is not None or exporter is not None)
+        self._spans: deque[SpanRecord] = deque(maxlen=KEPT_IF_EXPORTED if is_exported else KEPT)
         self._given = [] if exporter is None else [exporter]
         self._exporters: list[SpanExporter] = []  # since the last start
         self._otlp = otlp
@@ -96,23 +119,14 @@ class TraceRecorder:
         for system in self._systems:
             if system._tracer is not None:
                 raise ConfigError(f"the traces of {system.name} are already being recorded")
-        self._exporters = self._given + (
-            [] if self._otlp is None else [OtlpExporter(self._otlp, self._service)]
-        )
+        self._exporters = list(self._given)
+        if self._otlp is not None:
+            self._exporters.append(OtlpExporter(self._otlp, self._service))
+        elif not self._given and self._file is None:
+            self._exporters += filter(None, [configured_exporter(self._service)])
         self._is_recording = True
         for system in self._systems:
-            clock = system._dispatcher.clock
-            finished = self._take()
-            rng = system.rng
-            trace_actors(
-                system,
-                Tracer(system.name, self._sample, finished, rng=rng, clock=clock, wall=time.time()),
-            )
-
-    def _take(self) -> Callable[[SpanRecord], Any]:
-        if not self._exporters:
-            return self._spans.append
-        return self._export
+            record(system, self._sampler, self._export if self._exporters else self._spans.append)
 
     def _export(self, span: SpanRecord) -> None:
         self._spans.append(span)

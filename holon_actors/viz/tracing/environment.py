@@ -1,0 +1,139 @@
+"""Reads the standard `OTEL_*` variables. A value that cannot be used gives one warning.
+
+Headers, certificates, compression and the resource are left to the SDK of OpenTelemetry.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+__all__ = ["Collector", "Sampler", "collector_at", "configured_collector", "sampler", "timeout_s"]
+
+_LOCAL_URL = "http://localhost:4318"
+_TIMEOUT_S = 10.0
+_MILLISECONDS_MIN = 100  # the standard has milliseconds, but the SDK for Python reads seconds
+_SAMPLERS = {"always_on": 1.0, "always_off": 0.0, "traceidratio": None}
+
+_logger = logging.getLogger("holon_actors")
+
+
+class Collector(NamedTuple):
+    """Where spans are sent."""
+
+    url: str  # for HTTP with its path
+    is_grpc: bool = False
+
+
+class Sampler(NamedTuple):
+    """Which traces are recorded."""
+
+    share: float
+    follows_callers: bool = True
+
+
+def collector_at(url: str) -> Collector:
+    """Return the collector that takes OTLP over HTTP at a URL, with or without the usual path."""
+    return Collector(url.rstrip("/").removesuffix("/v1/traces") + "/v1/traces")
+
+
+def configured_collector() -> Collector | None:
+    """Return the collector that the environment names, if it names one and traces are enabled."""
+    if _is_disabled() or not _exports_otlp():
+        return None
+    name, url = _exporter_setting("ENDPOINT")
+    if not url and not _value("OTEL_TRACES_EXPORTER"):
+        return None
+    is_grpc = _is_grpc()
+    if is_grpc:
+        return Collector(url or "http://localhost:4317", is_grpc)
+    if url and not _is_http_url(url):  # the value is not shown, as it may contain a password
+        _logger.warning("%s is not a URL such as http://HOST:4318: no traces are sent", name)
+        return None
+    return Collector(url) if url and "_TRACES_" in name else collector_at(url or _LOCAL_URL)
+
+
+def sampler(default: float) -> Sampler:
+    """Return the sampler that the environment names, or one with the share `default`."""
+    given = _value("OTEL_TRACES_SAMPLER")
+    name = given.lower().removeprefix("parentbased_")
+    if name not in _SAMPLERS:
+        if given:
+            text = "OTEL_TRACES_SAMPLER=%r is ignored: expected %s, or parentbased_ and one of them"
+            _logger.warning(text, given, ", ".join(_SAMPLERS))
+        return Sampler(default)
+    share = _SAMPLERS[name]
+    return Sampler(_ratio(default) if share is None else share, name != given.lower())
+
+
+def timeout_s() -> float:
+    """Return the time limit for sending one batch."""
+    name, given = _exporter_setting("TIMEOUT")
+    number = _number(given)
+    if 0 < number < math.inf:
+        return number if number < _MILLISECONDS_MIN else number / 1000
+    if given:
+        _logger.warning("%s=%r is ignored: expected milliseconds, more than 0", name, given)
+    return _TIMEOUT_S
+
+
+def _is_disabled() -> bool:
+    given = _value("OTEL_SDK_DISABLED")
+    if given.lower() not in ("", "true", "false"):
+        _logger.warning("OTEL_SDK_DISABLED=%r is ignored: expected true or false", given)
+    return given.lower() == "true"
+
+
+def _exports_otlp() -> bool:
+    given = _value("OTEL_TRACES_EXPORTER")
+    names = {name.strip().lower() for name in (given or "otlp").split(",")}
+    if not names <= {"otlp", "none"}:
+        sent = "" if "otlp" in names else ", so no traces are sent"
+        _logger.warning("OTEL_TRACES_EXPORTER=%r: Holon exports only to otlp%s", given, sent)
+    return "otlp" in names and "none" not in names
+
+
+def _is_grpc() -> bool:
+    name, given = _exporter_setting("PROTOCOL")
+    if given.lower() not in ("", "grpc", "http/protobuf"):
+        _logger.warning("%s=%r is not supported: traces are sent as http/protobuf", name, given)
+    return given.lower() == "grpc"
+
+
+def _ratio(default: float) -> float:
+    given = _value("OTEL_TRACES_SAMPLER_ARG")
+    ratio = _number(given or "1")
+    if 0 <= ratio <= 1:
+        return ratio
+    _logger.warning("OTEL_TRACES_SAMPLER_ARG=%r is ignored: expected a number from 0 to 1", given)
+    return default
+
+
+def _exporter_setting(suffix: str) -> tuple[str, str]:
+    """Return the name and the value of the variable for traces, or else of that for all signals."""
+    name = f"OTEL_EXPORTER_OTLP_TRACES_{suffix}"
+    if not _value(name):
+        name = f"OTEL_EXPORTER_OTLP_{suffix}"
+    return name, _value(name)
+
+
+def _is_http_url(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        return False
+
+
+def _number(text: str) -> float:
+    try:
+        return float(text)
+    except ValueError:
+        return math.nan
+
+
+def _value(name: str) -> str:
+    return os.environ.get(name, "").strip()
