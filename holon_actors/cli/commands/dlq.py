@@ -163,7 +163,7 @@ def _described(letter: DeadLetter) -> Letter:
         "attempts": letter.attempts,
         "replayed": letter.replayed,
         "key": None if letter.key is None else letter.key.decode("utf-8", "backslashreplace"),
-        "value": letter.content.decode("utf-8", "backslashreplace"),
+        "value": letter.shown_content,
         "headers": dict(letter.headers),
         "stack": letter.stack,
     }
