@@ -33,14 +33,15 @@ def run_interruptible(
     loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
     *,
     is_supervised: bool = False,
+    write: Callable[[str], None] | None = None,
 ) -> T:
     """Run `body` on a new event loop and return its result. `notice` says what the first signal
-    has begun; an empty one is not printed. A process that `is_supervised` ignores further signals:
-    a service manager and its supervisor may each send one.
+    has begun; an empty one is not printed. `write` prints it, from a signal handler. A process that
+    `is_supervised` ignores further signals: a service manager and its supervisor may each send one.
 
     Raises Interrupted if a signal ended it. Errors of `body` pass through.
     """
-    interrupts = _Interrupts(notice, is_supervised)
+    interrupts = _Interrupts(notice, write or _write_stderr, is_supervised)
     try:
         with interrupts, asyncio.Runner(loop_factory=loop_factory) as runner:
             return runner.run(interrupts.guard(body))
@@ -54,7 +55,8 @@ def run_interruptible(
 class _Interrupts(ParentHandler):
     """The signal handlers that are installed while a body runs."""
 
-    def __init__(self, notice: str, is_supervised: bool = False) -> None:
+    def __init__(self, notice: str, write: Callable[[str], None], is_supervised: bool) -> None:
+        self._write = write
         self._notice = notice
         self._is_supervised = is_supervised
         self.signal_number: int | None = None
@@ -88,7 +90,7 @@ class _Interrupts(ParentHandler):
 
         self.signal_number = number
         if self._notice:
-            _write_stderr(f"{self._notice}; press Ctrl-C again to exit immediately")
+            self._write(f"{self._notice}; press Ctrl-C again to exit immediately")
         if self._loop is not None and self._task is not None and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._task.cancel)
 

@@ -11,6 +11,7 @@ import os
 import sys
 from collections.abc import Sequence
 from importlib import import_module
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, NoReturn, cast
 
@@ -70,6 +71,8 @@ TOPICS = {
     },
 }
 COMMANDS = {name: line for topic in TOPICS.values() for name, line in topic.items()}
+
+_SERVERS = ("serve", "node", "consume", "coordinator", "worker", "dashboard")
 
 COMPLETION_VARIABLE = "_HOLON_COMPLETE"
 
@@ -137,7 +140,8 @@ class HolonGroup(click.Group):
         return shell_complete(self, {}, name, variable, instruction)
 
     def _exit_code(self, args: list[str], name: str, extra: dict[str, Any]) -> int:
-        settings = Settings()
+        settings: Settings = extra.pop("obj", None) or Settings()
+        settings.json_log = _asks_for_json_log(args)
         try:
             with self.make_context(name, args, obj=settings, **extra) as ctx:
                 self.invoke(ctx)
@@ -154,6 +158,15 @@ class HolonGroup(click.Group):
         return ExitCode.OK
 
 
+def _asks_for_json_log(args: list[str]) -> bool:
+    """Return whether a server has `--log-format json`, for errors before that option is read."""
+    if not args or args[0] not in _SERVERS:
+        return False
+    words = [word for each in args for word in each.split("=", 1)]
+    given = [value for flag, value in pairwise(words) if flag == "--log-format"]
+    return (given[-1] if given else os.environ.get("HOLON_LOG_FORMAT")) == "json"
+
+
 def _suggestion(name: str) -> str:
     from difflib import get_close_matches  # noqa: PLC0415 - rarely needed
 
@@ -162,15 +175,16 @@ def _suggestion(name: str) -> str:
 
 
 def _final_flush() -> None:
-    """Flush stdout, or replace it if that fails: the interpreter would flush it again on exit, and
-    print an error.
+    """Flush stdout and stderr, or replace them if that fails: the interpreter would flush them
+    again on exit, and change the exit code.
     """
-    try:
-        sys.stdout.flush()
-    except OSError:
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(nowhere, sys.stdout.fileno())
-        os.close(nowhere)
+    for stream in (sys.stdout, sys.stderr):
+        try:
+            stream.flush()
+        except OSError:
+            nowhere = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(nowhere, stream.fileno())
+            os.close(nowhere)
 
 
 def _show_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
@@ -223,4 +237,12 @@ def main() -> NoReturn:
     for name in ("stdout", "stderr"):
         if getattr(sys, name) is None:  # closed by the caller: output is dropped
             setattr(sys, name, Path(os.devnull).open("w"))  # noqa: SIM115 - open until the process ends
-    cli.main()
+    settings = Settings()
+    try:
+        cli.main(obj=settings)
+    except SystemExit as request:
+        if settings.exit_deadline is not None:
+            from holon_actors.cli.servers.exit_limit import ExitLimit  # noqa: PLC0415 - for servers
+
+            ExitLimit(settings).start(int(request.code or ExitCode.FAILED))
+        raise

@@ -14,11 +14,12 @@ class BearerTokens:
     """The tokens that a server accepts. Without any it is false, and everybody may call."""
 
     def __init__(self, tokens: Collection[str]) -> None:
-        self._known = [
-            token.encode() for token in ([tokens] if isinstance(tokens, str) else tokens)
-        ]
+        given = [tokens] if isinstance(tokens, str) else tokens
+        self._known = [token.strip().encode() for token in given]  # as those of clients are
         if not all(self._known):
             raise ConfigError("tokens=: an empty token would admit every client")
+        if any(len(token.splitlines()) > 1 for token in self._known):
+            raise ConfigError("tokens=: a token has a line break, which no client can send")
 
     def __bool__(self) -> bool:
         return bool(self._known)

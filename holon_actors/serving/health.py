@@ -40,7 +40,10 @@ class _Server6(_Server):
 
 
 class HealthServer:
-    """Listens from `start` to `close`. Raises `EndpointInUse` if the port is taken."""
+    """Listens from `start` to `close`. Raises `EndpointInUse` if the port is taken.
+
+    `why_not_alive` is a further reason for `/healthz` to fail, such as a blocked child process.
+    """
 
     def __init__(
         self,
@@ -49,7 +52,9 @@ class HealthServer:
         why_not_ready: Callable[[], str | None],
         metrics: Callable[[], str | Awaitable[str]],
         host: str = "127.0.0.1",
+        why_not_alive: Callable[[], str | None] = lambda: None,
     ) -> None:
+        self._why_not_alive = why_not_alive
         self._why_not_ready = why_not_ready
         self._metrics = metrics
         self._loop = asyncio.get_running_loop()
@@ -93,16 +98,20 @@ class HealthServer:
     def _answer(self, path: str) -> tuple[int, str, str]:
         if path not in ("/healthz", "/readyz", "/metrics"):
             return 404, _PLAIN, "not found; available: /healthz, /readyz and /metrics\n"
-        found = self._on_loop(self._metrics if path == "/metrics" else self._reason)
+        asks = {"/healthz": self._liveness, "/readyz": self._readiness, "/metrics": self._metrics}
+        found = self._on_loop(asks[path])
         if found is None:
             return 503, _PLAIN, f"the event loop has been blocked for {TURN_S:g} s\n"
         if path == "/metrics":
             return 200, _METRICS, str(found)
-        if found == STARTING or (found and path == "/readyz"):
+        if found:
             return 503, _PLAIN, f"{found}\n"
         return 200, _PLAIN, "ok\n"
 
-    def _reason(self) -> str:
+    def _liveness(self) -> str:
+        return STARTING if self._why_not_ready() == STARTING else self._why_not_alive() or ""
+
+    def _readiness(self) -> str:
         return " ".join((self._why_not_ready() or "").splitlines())
 
     def _on_loop(self, ask: Callable[[], Any]) -> Any:

@@ -12,6 +12,7 @@ from holon_actors.cli.attach.options import access_of, reach_options, words_argu
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.durable import KEY_OPTIONS, reject, store_option
+from holon_actors.cli.options.tokens import tokens_of
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
 
@@ -118,7 +119,7 @@ def _has_implicit_system(ctx: click.Context) -> bool:
 
 
 def _tokens_of(ctx: click.Context, text: str | None) -> list[str]:
-    found = [token.strip() for token in (text or "").split(",") if token.strip()]
+    found = tokens_of(text)
     if not found:
         raise click.UsageError("--control needs --token, or HOLON_TOKENS in the environment", ctx)
     return found

@@ -24,7 +24,8 @@ from holon_actors.cli.commands.node import (
 from holon_actors.cli.options.cluster import peer_arguments
 from holon_actors.cli.options.configuration import option, strongest
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
-from holon_actors.cli.options.durable import engine_options, settings_of
+from holon_actors.cli.options.durable import StoreSettings, engine_options, settings_of
+from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.options.protocols import ProtocolOptions, protocol_options
 from holon_actors.cli.servers.served_flows import flows_and_authenticator
 from holon_actors.cli.servers.serving import (
@@ -43,6 +44,9 @@ if TYPE_CHECKING:
 
 __all__ = ["command"]
 
+_WATCHDOG_S = 30.0
+_WATCHDOG_MIN_S = 2.0  # a few heartbeats
+
 
 @click.command(name="serve")
 @click.argument("target", metavar="FILE[:FLOW]")
@@ -59,6 +63,13 @@ __all__ = ["command"]
     type=click.IntRange(1),
     metavar="N",
     help="Serve from N supervised processes. SIGHUP then loads new code without losing a call.",
+)
+@option(
+    "--watchdog-timeout",
+    type=DURATION,
+    metavar="DURATION",
+    help="With --processes, replace a process whose event loop is blocked for this long.  "
+    "[default: 30s, or --timeout if that is longer]",
 )
 @click.option("--proto", is_flag=True, help="Print the gRPC .proto file for the flows and exit.")
 @click.option(
@@ -84,6 +95,7 @@ def command(
     from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # not for --help
 
     protocols = ProtocolOptions.taken_from(options)
+    watchdog_s = _watchdog_s(options.pop("watchdog_timeout"), processes, protocols)
     if proto:
         _print_proto(target, protocols)
         return
@@ -110,16 +122,26 @@ def command(
         from holon_actors.cli.servers.reloading import serve_again  # noqa: PLC0415  # for development
 
         given = click.get_current_context().get_parameter_source("drain_timeout")
-        briefly = given is click.core.ParameterSource.DEFAULT
+        drain_s = None if given is click.core.ParameterSource.DEFAULT else options["drain_timeout"]
         port = None if dashboard is None else dashboard.check()
-        serve_again(target, drains_briefly=briefly, dashboard=port)
+        serve_again(target, drain_s=drain_s, dashboard=port)
     elif protocols.http is None and protocols.grpc is None:
         serve_node(target, settings, port_option="--mesh", uvloop=not no_uvloop, **options)
     elif processes is not None and process is None:
-        _supervise(processes, service_name(target, options["name"]), protocols, options)
+        _supervise(target, processes, watchdog_s, protocols, settings, options)
     else:
         options["durable"] = settings
         _serve(target, protocols, process, options, has_mesh=bool(mesh), uvloop=not no_uvloop)
+
+
+def _watchdog_s(given_s: float | None, processes: int | None, protocols: ProtocolOptions) -> float:
+    """Return for how long a process may be blocked. By default, as long as a call may take."""
+    source = click.get_current_context().get_parameter_source("watchdog_timeout")
+    if processes is None and source is click.core.ParameterSource.COMMANDLINE:
+        raise click.UsageError("--watchdog-timeout needs --processes")
+    if given_s is not None and given_s < _WATCHDOG_MIN_S:
+        raise click.UsageError(f"--watchdog-timeout must be at least {_WATCHDOG_MIN_S:g}s")
+    return given_s or max(_WATCHDOG_S, protocols.timeout or 0.0)
 
 
 def _serve(
@@ -201,12 +223,26 @@ def _system_of_entities(
 
 
 def _supervise(
-    count: int, service: str, protocols: ProtocolOptions, options: dict[str, Any]
+    target: str,
+    count: int,
+    watchdog_s: float,
+    protocols: ProtocolOptions,
+    store: StoreSettings | None,
+    options: dict[str, Any],
 ) -> None:
-    from holon_actors.cli.servers.process_group import ProcessGroup  # noqa: PLC0415  # not for --help
+    from holon_actors.cli.servers import process_group  # noqa: PLC0415  # not for --help
 
+    service = service_name(target, options["name"])
     serving = ServingOptions.of(options)
-    stop_s = serving.drain_timeout + (options["drain_delay"] or 0.0)
+    settings = process_group.GroupSettings(
+        count=count,
+        http=protocols.http,
+        grpc=protocols.grpc,
+        drain_s=serving.drain_timeout + (options["drain_delay"] or 0.0),
+        watchdog_s=watchdog_s,
+        store=None if store is None else store["store"],
+        has_dashboard=serving.dashboard is not None,
+    )
 
     def describe(group: ProcessGroup) -> Announcement:
         schemes = {"http": "http://" if protocols.tls_cert is None else "https://", "grpc": ""}
@@ -219,11 +255,7 @@ def _supervise(
         pids = ", ".join(map(str, group.pids))
         return Announcement(f"{said.text}\n  processes {pids}", said.fields | {"pids": group.pids})
 
-    def make() -> ProcessGroup:
-        shown = serving.dashboard is not None
-        return ProcessGroup(count, protocols.http, protocols.grpc, stop_s, has_dashboard=shown)
-
-    serve(make, serving, describe)
+    serve(lambda: process_group.ProcessGroup(settings), serving, describe)
 
 
 def _announcement(

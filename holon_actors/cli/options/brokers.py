@@ -17,6 +17,7 @@ from click.core import ParameterSource
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.options.configuration import option, strongest
 from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.servers.logs import notice
 
 if TYPE_CHECKING:
     from holon_actors.cli.servers.serving import Server
@@ -215,7 +216,7 @@ def source_of(options: Mapping[str, Any]) -> Source:
                 text = f"--{flag.replace('_', '-')} is for {other.title} only"
                 if flag != "min_idle":  # which earlier releases have accepted
                     raise click.UsageError(text)
-                click.echo(f"warning: {text}, and is ignored", err=True)
+                notice(f"warning: {text}, and is ignored")
 
     return Source(
         broker=broker,

@@ -57,6 +57,7 @@ VARIABLES = {
     "--store": "HOLON_STORE",
     "--tokens": "HOLON_TOKENS",
     "--wait-for-workers": "HOLON_WAIT_FOR_WORKERS",
+    "--watchdog-timeout": "HOLON_WATCHDOG_TIMEOUT",
     "--workers": "HOLON_WORKERS",
 }
 # Values that may contain a password. `NAME_FILE` in the environment names a file that has one.

@@ -12,6 +12,7 @@ import click
 from click.core import ParameterSource
 
 from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.tokens import tokens_of
 from holon_actors.errors import MissingExtra
 
 if TYPE_CHECKING:
@@ -102,8 +103,7 @@ def dashboard_of(
         return None
     if not control:
         return DashboardOptions(port=port)
-    given = (client_tokens if text is None else text) or ""
-    tokens = tuple(token.strip() for token in given.split(",") if token.strip())
+    tokens = tuple(tokens_of(client_tokens if text is None else text))
     if not tokens:
         raise click.UsageError("--control needs --token, or HOLON_TOKENS in the environment")
     return DashboardOptions(port=port, tokens=tokens)

@@ -188,18 +188,16 @@ def _ssl_of(ca: str | None, cert: str | None, key: str | None) -> SSLContext | N
         return None
     if key and not cert:
         raise click.UsageError("--discovery-key needs --discovery-cert")
-    import ssl  # noqa: PLC0415  # rarely needed
+    from holon_actors.cli.servers import certificates  # noqa: PLC0415  # rarely needed
 
     try:
-        context = ssl.create_default_context(cafile=ca)
+        certificates.client_context(None, None, ca)
     except OSError as error:
         raise click.UsageError(f"--discovery-ca {ca!r}: no PEM certificates found") from error
-    if cert:
-        try:
-            context.load_cert_chain(cert, key, password="")  # OpenSSL would ask at the terminal
-        except OSError as error:
-            raise click.UsageError(
-                f"--discovery-cert {cert!r}, --discovery-key {key or cert!r}: not a PEM "
-                "certificate and its unencrypted key"
-            ) from error
-    return context
+    try:
+        return certificates.renewed_client_context(cert, key, ca)
+    except OSError as error:
+        raise click.UsageError(
+            f"--discovery-cert {cert!r}, --discovery-key {key or cert!r}: not a PEM "
+            "certificate and its unencrypted key"
+        ) from error

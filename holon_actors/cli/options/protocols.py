@@ -11,10 +11,10 @@ import click
 
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.params import DURATION, HOST_PORT, SIZE
+from holon_actors.cli.options.tokens import tokens_of
 
 if TYPE_CHECKING:
-    import ssl
-
+    from holon_actors.cli.servers.certificates import ServerCertificates
     from holon_actors.cli.servers.served_process import ServedProcess
 
 __all__ = ["ProtocolOptions", "protocol_options"]
@@ -102,9 +102,11 @@ _NEEDS = {
 
 def protocol_options(function: F) -> F:
     """Add the options that `ProtocolOptions.taken_from` picks."""
-    log = click.option("--access-log", is_flag=True, help="Log every HTTP request.")
+    function = click.option("--access-log", is_flag=True, help="Log every HTTP request.")(function)
+    text = "Let the origins of --cors send cookies and other credentials."
+    function = click.option("--cors-credentials", is_flag=True, help=text)(function)
     text = "Allow cross-origin HTTP requests from ORIGIN (repeatable)."
-    function = click.option("--cors", multiple=True, metavar="ORIGIN", help=text)(log(function))
+    function = click.option("--cors", multiple=True, metavar="ORIGIN", help=text)(function)
     for flag, (kind, metavar, text) in reversed(_OPTIONS.items()):
         function = option(flag, type=kind, metavar=metavar, help=text)(function)
     return function
@@ -132,6 +134,7 @@ class ProtocolOptions:
     grpc_min_client_keepalive: float | None
     grpc_max_connection_age: float | None
     cors: tuple[str, ...]
+    cors_credentials: bool
     access_log: bool
 
     @classmethod
@@ -148,11 +151,13 @@ class ProtocolOptions:
             if given and all(getattr(self, protocol) is None for protocol in protocols):
                 wanted = " or ".join(f"--{protocol}" for protocol in protocols)
                 raise click.UsageError(f"--{given[0].replace('_', '-')} needs {wanted}")
+        if self.cors_credentials and self.http is None:
+            raise click.UsageError("--cors-credentials needs --http")
         self._check_tls()
 
     def _tokens(self) -> list[str]:
         """Return the bearer tokens. An empty file of secrets must not open the server to all."""
-        tokens = _listed(self.tokens)
+        tokens = tokens_of(self.tokens)
         if self.tokens is not None and not tokens:
             raise click.UsageError("--tokens, HOLON_TOKENS or the token file is empty")
         return tokens
@@ -165,15 +170,17 @@ class ProtocolOptions:
             if clients is not None:
                 raise click.UsageError("--tls-clients needs --tls-cert and --tls-key")
             return
+        from holon_actors.cli.servers.certificates import server_context  # noqa: PLC0415  # only then
+
         try:
-            _context_of(certificate, key, None)
+            server_context(certificate, key, None)
         except OSError as error:  # `SSLError` is one
             text = (
                 f"--tls-cert {certificate!r}, --tls-key {key!r}: not a PEM certificate and its key"
             )
             raise click.UsageError(f"{text} ({error.strerror or error})") from error
         try:
-            _context_of(certificate, key, clients)
+            server_context(certificate, key, clients)
         except OSError as error:
             text = (
                 f"--tls-clients {clients!r}: no PEM certificates found ({error.strerror or error})"
@@ -186,15 +193,26 @@ class ProtocolOptions:
             if getattr(self, name) is not None:
                 common[name] = getattr(self, name)
         common["tokens"] = self._tokens()
-        found = {}
+        found, tls = {}, self._certificates()
         if self.http is not None:
-            found["http"] = self._http_server(self.http, process, common | {"title": title})
+            found["http"] = self._http_server(self.http, process, tls, common | {"title": title})
         if self.grpc is not None:
-            found["grpc"] = self._grpc_server(self.grpc, process, common)
+            found["grpc"] = self._grpc_server(self.grpc, process, tls, common)
         return found
 
+    def _certificates(self) -> ServerCertificates | None:
+        if self.tls_cert is None or self.tls_key is None:
+            return None
+        from holon_actors.cli.servers.certificates import ServerCertificates  # noqa: PLC0415  # only then
+
+        return ServerCertificates(self.tls_cert, self.tls_key, self.tls_clients)
+
     def _http_server(
-        self, address: Address, process: ServedProcess | None, common: dict[str, Any]
+        self,
+        address: Address,
+        process: ServedProcess | None,
+        tls: ServerCertificates | None,
+        common: dict[str, Any],
     ) -> Any:
         from holon_actors.integrations.http import HttpServer  # noqa: PLC0415  # an extra
         from holon_actors.integrations.http.shared_port import SharedPortHttpServer  # noqa: PLC0415
@@ -204,18 +222,23 @@ class ProtocolOptions:
         options: dict[str, Any] = common | {
             "host": address[0],
             "cors": self.cors,
+            "cors_credentials": self.cors_credentials,
             "access_log": self.access_log,
             "root_path": self.root_path or "",
             "trusted_proxies": _listed(self.trusted_proxies),
         }
-        if self.tls_cert is not None and self.tls_key is not None:
-            options["tls"] = _context_of(self.tls_cert, self.tls_key, self.tls_clients)
+        if tls is not None:
+            options["tls"] = tls.http_context()
         if process is None:
             return HttpServer(port=address[1], **options)
         return SharedPortHttpServer(port=process.http_port, metrics=process.metrics, **options)
 
     def _grpc_server(
-        self, address: Address, process: ServedProcess | None, common: dict[str, Any]
+        self,
+        address: Address,
+        process: ServedProcess | None,
+        tls: ServerCertificates | None,
+        common: dict[str, Any],
     ) -> Any:
         from holon_actors.integrations import grpc  # noqa: PLC0415  # an extra
         from holon_actors.integrations.grpc import shared_port  # noqa: PLC0415
@@ -229,10 +252,8 @@ class ProtocolOptions:
             "lock": self.proto_lock,
             "keepalive": keepalive,
         }
-        if self.tls_cert is not None and self.tls_key is not None:
-            options["credentials"] = grpc.server_credentials(
-                self.tls_cert, self.tls_key, self.tls_clients
-            )
+        if tls is not None:
+            options["credentials"] = tls.grpc_credentials()
         if process is None:
             return grpc.GrpcServer(port=address[1], **options)
         return shared_port.SharedPortGrpcServer(port=process.grpc_port, **options)
@@ -240,14 +261,3 @@ class ProtocolOptions:
 
 def _listed(text: str | None) -> list[str]:
     return [each.strip() for each in (text or "").split(",") if each.strip()]
-
-
-def _context_of(certificate: str, key: str, clients: str | None) -> ssl.SSLContext:
-    import ssl  # noqa: PLC0415  # rarely needed
-
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    context.load_cert_chain(certificate, key, password="")  # a server cannot ask for one
-    if clients is not None:
-        context.load_verify_locations(clients)
-        context.verify_mode = ssl.CERT_REQUIRED
-    return context

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import signal
 import socket
 import sys
 from asyncio.subprocess import DEVNULL, Process
 from collections.abc import Coroutine
 from contextlib import ExitStack, suppress
-from dataclasses import astuple
+from dataclasses import astuple, dataclass, field
 from functools import partial
 from typing import Any, NoReturn
 
@@ -23,31 +22,48 @@ import click
 
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.options.durable import hide_store
+from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.cli.servers.process_metrics import ProcessMetrics
 from holon_actors.cli.servers.process_ports import Address, Distributor, bound, reserved
+from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
+from holon_actors.cli.servers.release_directory import linked_directory, pinned_store
 from holon_actors.serving import MemoryStore
 from holon_actors.serving.lifecycle import DRAINING, STARTING, Startable
 from holon_actors.serving.shield import whole
 from holon_actors.util.backoff import backoff_s
 
-__all__ = ["ProcessGroup"]
+__all__ = ["GroupSettings", "ProcessGroup"]
 
 _HOLON = sys.executable, "-m", "holon_actors.cli"
 _METRICS_WAIT_S = 0.5  # a process that is busy for longer counts with its last readings
 _METRICS_EVERY_S = 5.0  # so much of its counts is lost if a process is killed
 _RESTART_S, _RESTART_MAX_S = 0.1, 10.0
 _STABLE_S = 10.0  # a process that dies later is replaced without a delay
-_END_S = 40.0  # beyond the drain, for resources to close
 
 _log = logging.getLogger("holon_actors")
+
+
+@dataclass(frozen=True, kw_only=True)
+class GroupSettings:
+    """What the supervisor needs of the command line."""
+
+    count: int
+    http: Address | None
+    grpc: Address | None
+    drain_s: float  # that a process needs to drain
+    watchdog_s: float  # for which a process may be blocked
+    store: str | None = field(default=None, repr=False)
+    has_dashboard: bool = False
 
 
 class _Member:
     """A process, from its start until it has ended."""
 
-    def __init__(self, process: Process, channel: socket.socket) -> None:
+    def __init__(self, process: Process, channel: socket.socket, watch: ProcessWatch) -> None:
         self.process = process
+        self.watch = watch
+        self.watchdog = watch.watchdog
         self.channel = channel  # for HTTP connections
         self.link: ProcessLink
         self.flows: asyncio.Future[list[str] | None] = asyncio.get_running_loop().create_future()
@@ -56,36 +72,30 @@ class _Member:
         self.unavailable_reason: str | None = None  # such as an outage of its store
         self.is_ending = False  # a signal may then find it without its handler
 
-    def terminate(self) -> None:
+    @property
+    def why_blocked(self) -> str | None:
+        if not self.watchdog.is_blocked:
+            return None
+        return f"process {self.process.pid} has been blocked for {self.watchdog.silent_s:.0f} s"
+
+    def terminate(self, drain_s: float) -> None:
+        self.watchdog.expect_exit(drain_s, is_final=True)
         if not self.is_ending:
             self.is_ending = True
-            self.send(signal.SIGTERM)
-
-    def send(self, number: int) -> None:
-        # Not `Process.send_signal`: it reaps a process that has just ended, and asyncio then
-        # reports the exit code 255.
-        if self.process.returncode is None:
-            with suppress(ProcessLookupError):
-                os.kill(self.process.pid, number)
+            send_signal(self.process, signal.SIGTERM)
 
 
 class ProcessGroup(Startable):
-    """`count` processes that serve the same ports. `stop_s` is the time that one needs to drain."""
+    """Processes that serve the same ports."""
 
     systems = ()
 
-    def __init__(
-        self,
-        count: int,
-        http: Address | None,
-        grpc: Address | None,
-        stop_s: float,
-        *,
-        has_dashboard: bool = False,
-    ) -> None:
-        self._has_dashboard = has_dashboard
-        self._wanted = {"http": http, "grpc": grpc}
-        self._stop_s = stop_s
+    def __init__(self, settings: GroupSettings) -> None:
+        count = settings.count
+        self._settings = settings
+        self._wanted = {"http": settings.http, "grpc": settings.grpc}
+        self._directory = linked_directory()
+        self._arguments, self._environment = self._command_line()
         self._slots: list[_Member | None] = [None] * count  # those that take calls
         self._members: dict[_Member, asyncio.Task[None]] = {}  # all, with what waits for their end
         self._tasks: set[asyncio.Task[None]] = set()
@@ -101,6 +111,21 @@ class ProcessGroup(Startable):
         self.flows: list[str] = []
         self.entities: list[str] = []
 
+    def _command_line(self) -> tuple[list[str], dict[str, str]]:
+        arguments = sys.argv[1:]
+        if self._directory is not None and self._settings.store is not None:
+            arguments += ["--store", pinned_store(self._settings.store)]  # the last value counts
+        return hide_store(arguments)
+
+    @property
+    def why_not_alive(self) -> str | None:
+        """Why `/healthz` fails: all processes are blocked, or one that cannot be replaced yet."""
+        for member in self._members:
+            if member.watchdog.is_blocked and member.watchdog.holds_lease:
+                return member.why_blocked
+        reasons = [None if member is None else member.why_blocked for member in self._slots]
+        return reasons[0] if all(reasons) else None
+
     @property
     def why_not_ready(self) -> str | None:
         """None while a process takes calls, or else the reason."""
@@ -108,7 +133,9 @@ class ProcessGroup(Startable):
             return DRAINING
         if not self._has_started:
             return STARTING
-        reasons = [member.unavailable_reason for member in self._slots if member is not None]
+        reasons = [
+            each.why_blocked or each.unavailable_reason for each in filter(None, self._slots)
+        ]
         if None in reasons:
             return None
         return reasons[0] if reasons else "all processes have ended, and are being replaced"
@@ -177,12 +204,7 @@ class ProcessGroup(Startable):
         await asyncio.gather(*self._tasks, return_exceptions=True)
         serving = [member for member in self._members if member.flows.done()]
         for member in self._members:
-            member.terminate()
-        if self._members:
-            await asyncio.wait(self._members.values(), timeout=self._stop_s + _END_S)
-        for member in self._members:
-            _log.error("process %d did not end in time, and is killed", member.process.pid)
-            member.send(signal.SIGKILL)
+            member.terminate(self._settings.drain_s)
         await asyncio.gather(*self._members.values())
         for member in serving:
             if member.process.returncode not in (0, ExitCode.FAILED):  # else it has logged why
@@ -210,32 +232,35 @@ class ProcessGroup(Startable):
         try:
             if await asyncio.shield(member.flows) is None:
                 await member.process.wait()
-            elif self._has_dashboard:
+            elif self._settings.has_dashboard:
                 try:
                     member.systems = await member.link.request("systems")
                 except ConnectionError:
                     await member.process.wait()
         except asyncio.CancelledError:
-            member.terminate()
+            member.terminate(self._settings.drain_s)
             raise
         return member
 
     async def _launched(self) -> _Member:
-        (link, their_link), (channel, their_channel) = socket.socketpair(), socket.socketpair()
-        arguments, environment = hide_store(sys.argv[1:])
-        with their_link, their_channel:
+        with ExitStack() as ours, ExitStack() as theirs:
+            (link, their_link), (channel, their_channel) = (_pair(ours, theirs) for _ in range(2))
+            watch = ProcessWatch(self._settings.watchdog_s)
+            ours.callback(watch.close)
             shared = their_link.fileno(), their_channel.fileno()
             setting = ",".join(map(str, (*shared, self.ports["http"], self.ports["grpc"])))
             # In a group of its own: Ctrl-C reaches this process, which ends the others once.
             process = await asyncio.create_subprocess_exec(
                 *_HOLON,
-                *arguments,
-                env=environment | {VARIABLE: setting},
+                *self._arguments,
+                cwd=self._directory,
+                env=self._environment | watch.environment | {VARIABLE: setting},
                 stdin=DEVNULL,
-                pass_fds=shared,
+                pass_fds=(*shared, *watch.write_ends),
                 process_group=0,
             )
-        member = _Member(process, channel)
+            ours.pop_all()
+        member = _Member(process, channel, watch)
         member.link = ProcessLink(self._handlers_for(member))
         await member.link.open(link)
         self._members[member] = asyncio.get_running_loop().create_task(self._watch(member))
@@ -275,6 +300,7 @@ class ProcessGroup(Startable):
             self._open_channel(member)
         if before is not None:
             before.is_ending = True
+            before.watchdog.expect_exit(self._settings.drain_s)
             self._close_channel(before)
 
     def _open_channel(self, member: _Member) -> None:
@@ -288,7 +314,8 @@ class ProcessGroup(Startable):
         member.channel.close()
 
     async def _watch(self, member: _Member) -> None:
-        await member.process.wait()
+        await member.watch.run(member.process)
+        member.watch.close()
         self._close_channel(member)
         member.link.close()
         del self._members[member]
@@ -332,7 +359,7 @@ class ProcessGroup(Startable):
         self._reloading = self._spawn(self._reload())
 
     async def _reload(self) -> None:
-        click.echo("reloading", err=True)
+        notice("reloading")
         for slot in range(len(self._slots)):
             try:
                 member = await self._started()
@@ -346,8 +373,8 @@ class ProcessGroup(Startable):
             before = self._slots[slot]
             self._place(member, slot)
             if before is not None and slot + 1 < len(self._slots):
-                await before.process.wait()  # so that there is one more process at most
-        click.echo(f"reloaded: serving {', '.join(self.flows)}", err=True)
+                await before.watch.exited_or_spared.wait()  # to have only one extra process
+        notice(f"reloaded: serving {', '.join(self.flows)}")
 
     # --- metrics ---
 
@@ -369,6 +396,11 @@ class ProcessGroup(Startable):
         while True:
             await asyncio.sleep(_METRICS_EVERY_S)
             await self.metrics()
+
+
+def _pair(ours: ExitStack, theirs: ExitStack) -> tuple[socket.socket, socket.socket]:
+    our_end, their_end = socket.socketpair()
+    return ours.enter_context(our_end), theirs.enter_context(their_end)
 
 
 def _ending_of(member: _Member) -> str:

@@ -10,39 +10,45 @@ import asyncio
 import os
 import signal
 import sys
-from asyncio.subprocess import DEVNULL, Process
+from asyncio.subprocess import DEVNULL
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
-
-import click
 
 from holon_actors.cli.errors import Interrupted
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.durable import hide_store
+from holon_actors.cli.servers.logs import notice
+from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
+from holon_actors.serving.shield import whole
 
 __all__ = ["serve_again"]
 
 LOOK_S = 0.3
-DRAIN_TIMEOUT = "3s"
+BRIEF_DRAIN_S = 3.0
+_BLOCKED_S = 2.0  # beyond the drain timeout, after which a blocked server is killed
 HOLON = sys.executable, "-m", "holon_actors.cli"
 Times = frozenset[tuple[Path, int, int]]
 
 
-def serve_again(target: str, *, drains_briefly: bool = False, dashboard: int | None = None) -> None:
+def serve_again(target: str, *, drain_s: float | None, dashboard: int | None = None) -> None:
     """Run the server of `FILE[:FLOW]`, and a new one after each change, until a signal comes. Each
-    gets the port `dashboard`, so that an open page reconnects.
+    gets the port `dashboard`, so that an open page reconnects. `drain_s` is the drain timeout, if
+    the user has set one.
     """
-    if drains_briefly:  # else an open stream would delay each restart by half a minute
-        os.environ["HOLON_DRAIN_TIMEOUT"] = DRAIN_TIMEOUT
+    if drain_s is None:  # else an open stream would delay each restart by half a minute
+        drain_s = BRIEF_DRAIN_S
+        os.environ["HOLON_DRAIN_TIMEOUT"] = f"{drain_s:g}s"
     # A terminal that closes does not reach the server, which would keep its ports.
-    if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # not under `nohup`
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # not under `nohup`
         signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     try:
-        run_interruptible(_serve_again(target, dashboard), "")
+        run_interruptible(_serve_again(target, drain_s, dashboard), "")
     except Interrupted:
         return  # the child has drained
 
 
-async def _serve_again(target: str, dashboard: int | None) -> None:
+async def _serve_again(target: str, drain_s: float, dashboard: int | None) -> None:
     file = Path(target.partition(":")[0])
     folder = file.parent if file.suffix == ".py" else Path()
     arguments = _once(sys.argv[1:])
@@ -50,19 +56,15 @@ async def _serve_again(target: str, dashboard: int | None) -> None:
         end = arguments.index("--") if "--" in arguments else len(arguments)
         arguments.insert(end, f"--dashboard={dashboard}")
     seen = _times(folder)
-    child = await _started(*arguments)
-    try:
-        while True:
-            await asyncio.sleep(LOOK_S)
-            times = _times(folder)
-            changed = sorted({path.name for path, *_ in times ^ seen})
-            seen = times
-            if changed and await _can_load(target):
-                click.echo(f"{', '.join(changed)} changed: restarting", err=True)
-                await _end(child)
-                child = await _started(*arguments)
-    finally:
-        await _end(child)
+    while True:
+        async with _server(arguments, drain_s):
+            changed: list[str] = []
+            while not (changed and await _can_load(target)):
+                await asyncio.sleep(LOOK_S)
+                times = _times(folder)
+                changed = sorted({path.name for path, *_ in times ^ seen})
+                seen = times
+            notice(f"{', '.join(changed)} changed: restarting")
 
 
 def _once(arguments: list[str]) -> list[str]:
@@ -72,10 +74,27 @@ def _once(arguments: list[str]) -> list[str]:
     return [*arguments[:at], "--no-reload", *rest]
 
 
-async def _started(*arguments: str) -> Process:
+@asynccontextmanager
+async def _server(arguments: list[str], drain_s: float) -> AsyncIterator[None]:
+    """Run a server during the block. It is watched only while it stops: until then, it may be
+    waiting in a debugger.
+    """
     shown, environment = hide_store(arguments)
-    # In a group of its own: Ctrl-C reaches this process, which ends the child once.
-    return await asyncio.create_subprocess_exec(*HOLON, *shown, env=environment, process_group=0)
+    with closing(ProcessWatch(drain_s + _BLOCKED_S)) as watch:
+        # In a group of its own: Ctrl-C reaches this process, which ends the child once.
+        child = await asyncio.create_subprocess_exec(
+            *HOLON,
+            *shown,
+            env=environment | watch.environment,
+            pass_fds=watch.write_ends,
+            process_group=0,
+        )
+        try:
+            yield
+        finally:
+            send_signal(child, signal.SIGTERM)
+            watch.watchdog.expect_exit(drain_s, is_final=True)
+            await whole(watch.run(child))
 
 
 async def _can_load(target: str) -> bool:
@@ -87,13 +106,6 @@ async def _can_load(target: str) -> bool:
         if process.returncode is None:  # a signal has come during a slow import
             process.kill()
             await process.wait()
-
-
-async def _end(child: Process) -> None:
-    """Let a server drain, within the time that it has for that."""
-    if child.returncode is None:
-        child.terminate()
-        await child.wait()
 
 
 def _times(folder: Path) -> Times:

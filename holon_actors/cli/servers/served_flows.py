@@ -14,7 +14,8 @@ from holon_actors.cli.input.loading import (
     load_public,
     names_flow,
 )
-from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.servers.logs import notice
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
@@ -107,9 +108,10 @@ def _is_base(cls: Any) -> bool:
 def warn_without_store(target: str) -> None:
     """Say on stderr that the schedules and entities of a file do not run, as there is no store."""
     if types := [each._entity_name for each in loaded_entities(target)]:
-        note(f"warning: without --store, these entities are not hosted: {', '.join(types)}")
+        notice(f"warning: without --store, these entities are not hosted: {', '.join(types)}")
     if names := [each.name for each in loaded_schedules(target)]:
-        note(f"warning: without --store, these schedules do not run: {', '.join(names)}")
+        shown = printable(", ".join(names))
+        notice(f"warning: without --store, these schedules do not run: {shown}")
 
 
 def flow_to_call(target: str) -> Flow[Any, Any]:

@@ -9,15 +9,19 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import resource
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
     asynccontextmanager,
     nullcontext,
+    suppress,
 )
 from dataclasses import dataclass, fields
-from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
+from functools import wraps
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar, cast
 
 import click
 
@@ -25,8 +29,12 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options.configuration import config_option, option
 from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
-from holon_actors.cli.servers.logs import LOG_OPTIONS, server_logging
+from holon_actors.cli.servers.exit_limit import ExitLimit
+from holon_actors.cli.servers.hangup import surviving_hangups
+from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
+from holon_actors.cli.servers.logs import LOG_OPTIONS, notice, server_logging
 from holon_actors.cli.servers.traces import TRACE_OPTIONS, exported_traces
+from holon_actors.cli.settings import Settings
 from holon_actors.serving.health import HealthServer
 from holon_actors.serving.lifecycle import STARTING
 
@@ -45,6 +53,8 @@ __all__ = [
 
 F = TypeVar("F", bound=Callable[..., Any])
 LAST_GRACE_S = 1.0
+# The second is for macOS, which rejects more although it reports no hard limit.
+_OPEN_FILES = (1_048_576, 10_240)
 
 _logger = logging.getLogger("holon_actors")
 
@@ -58,7 +68,7 @@ class ServingOptions:
     log_format: str = "text"
     drain_timeout: float = 30.0
     traces: str | None = None  # the URL of a collector
-    trace_sample: float = 0.01
+    trace_sample: float | None = None
     as_json: bool = False
     service: str | None = None  # the name in traces, in place of those of the actor systems
     captures_info: bool = False  # records from INFO up are made, also if stderr does not get them
@@ -131,9 +141,40 @@ def serving_options(function: F) -> F:
         json_option,
         debug_option,
     )
+    function = _in_server_process(function)
     for add in reversed(options):
         function = add(function)
     return function
+
+
+def _in_server_process(command: F) -> F:
+    """Prepare the process for a server, before the command loads any flow."""
+
+    @wraps(command)
+    def prepared(**options: Any) -> None:
+        settings = _settings()
+        settings.exit_deadline = time.monotonic()
+        _raise_open_files_limit()
+        connect_to_watchdog()
+        with surviving_hangups():
+            command(**options)
+
+    return cast("F", prepared)
+
+
+def _settings() -> Settings:
+    return click.get_current_context().ensure_object(Settings)
+
+
+def _raise_open_files_limit() -> None:
+    """Each connection takes a descriptor, and the usual soft limit is 1,024."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for wanted in _OPEN_FILES:
+        limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+        with suppress(ValueError, OSError):
+            if soft != resource.RLIM_INFINITY and soft < limit:
+                resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+            return
 
 
 def serve(
@@ -149,11 +190,26 @@ def serve(
     """
     if options.dashboard is not None:
         options.dashboard.check()
+    settings = _settings()
+    limit = ExitLimit(settings)
+
+    async def run() -> tuple[int, str | None]:
+        try:
+            return await _serve(make, options, describe, settings)
+        finally:  # the event loop waits for its threads when it closes
+            limit.start()
+
     with server_logging(options):
-        notice, loop = "" if describe is None else "draining", _uvloop() if uvloop else None
-        abandoned, health = run_interruptible(
-            _serve(make, options, describe), notice, loop, is_supervised=describe is None
-        )
+        try:
+            abandoned, health = run_interruptible(
+                run(),
+                "" if describe is None else "draining",
+                _uvloop() if uvloop else None,
+                is_supervised=describe is None,
+                write=notice,
+            )
+        finally:
+            limit.cancel()
     if abandoned:
         click.get_current_context().exit(ExitCode.FAILED)
     return health
@@ -179,6 +235,9 @@ class _Probed:
             return self.server.why_not_ready
         return getattr(self._made, "why_not_ready", None) or STARTING
 
+    def why_not_alive(self) -> str | None:
+        return getattr(self.server, "why_not_alive", None)  # only a supervisor has it
+
     def metrics(self) -> str | Awaitable[str]:
         return "" if self.server is None else self.server.metrics()
 
@@ -187,12 +246,19 @@ async def _serve(
     make: Callable[[], AbstractAsyncContextManager[Server]],
     options: ServingOptions,
     describe: Callable[[Any], Announcement | None] | None,
+    settings: Settings,
 ) -> tuple[int, str | None]:
     made = make()
     probed = _Probed(made)
-    async with _health(probed, options.health) as health, made as server, AsyncExitStack() as stack:
+    async with (
+        _health(probed, options.health) as health,
+        exported_traces(options) as record_traces,
+        made as server,
+        AsyncExitStack() as stack,
+    ):
         try:  # the server accepts work from here on
-            await stack.enter_async_context(exported_traces(server.systems, options))
+            stack.enter_context(heartbeats())
+            record_traces(server.systems)
             dashboard = await stack.enter_async_context(_dashboard(server, options.dashboard))
             probed.server = server
             if describe is not None and (started := describe(server)) is not None:
@@ -205,6 +271,7 @@ async def _serve(
             task = asyncio.current_task()
             assert task is not None
             task.uncancel()  # the signal asks for a drain
+        settings.exit_deadline = time.monotonic() + options.drain_timeout
         abandoned = await server.drain(options.drain_timeout)
         if abandoned and server.systems:  # else its processes have logged it
             _logger.warning("calls cancelled at the drain timeout: %d", abandoned)
@@ -253,7 +320,11 @@ async def _health(probed: _Probed, address: tuple[str, int] | None) -> AsyncIter
         return
     host, port = address
     health = HealthServer(
-        port, host=host, why_not_ready=probed.why_not_ready, metrics=probed.metrics
+        port,
+        host=host,
+        why_not_ready=probed.why_not_ready,
+        why_not_alive=probed.why_not_alive,
+        metrics=probed.metrics,
     )
     health.start()
     try:

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.interrupts import SIGNALS
+from holon_actors.cli.servers.hangup import hold_hangups
 from holon_actors.distributed import Worker
 from holon_actors.distributed.kept import KeptResults
 from holon_actors.distributed.packed import Packed
@@ -67,6 +68,7 @@ class Launch:
 
     def repeat(self, handover: Handover) -> NoReturn:
         """Replace this process with a new one."""
+        hold_hangups()
         atexit._run_exitfuncs()  # `exec` would skip them
         flush_output()
         with _nameless_file() as file:

@@ -26,6 +26,7 @@ from typing import IO
 from holon_actors.durable.claiming import lease_keeper_main as program
 from holon_actors.durable.rows import Lease
 from holon_actors.interprocess.processes import import_path
+from holon_actors.util.watchdog_pipe import report_to_watchdog, watchdog_pipe
 
 __all__ = ["LeaseKeeper"]
 
@@ -65,6 +66,7 @@ class LeaseKeeper:
     def note_renewal(self, age_s: float) -> None:
         """Note a renewal by the engine, which has started `age_s` ago."""
         self._times[program.RENEWED_AT] = time.monotonic() - age_s
+        report_to_watchdog(program.renewal_report(self._lease_s))
 
     async def run(self, address: Callable[[], str]) -> None:
         """Keep a process running until this is cancelled. `address` returns that of the store."""
@@ -114,6 +116,7 @@ class LeaseKeeper:
     ) -> Iterator[subprocess.Popen[bytes]]:
         if not sys.executable or getattr(sys, "frozen", False):
             raise OSError("this program has no Python interpreter to start")
+        watchdog = watchdog_pipe()
         settings = {
             "path": [*import_path(), _ROOT],
             "parent": os.getpid(),
@@ -121,6 +124,7 @@ class LeaseKeeper:
             "key": self._key.hex(),
             "until_at": _UNTIL_AT,
             "lease_s": self._lease_s,
+            "watchdog": watchdog,
         }
         process = subprocess.Popen(  # noqa: S603  # our own interpreter and program
             [sys.executable, "-P", "-S", program.__file__],
@@ -128,7 +132,7 @@ class LeaseKeeper:
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            pass_fds=[shared],
+            pass_fds=[shared] if watchdog is None else [shared, watchdog],
             start_new_session=True,
         )
         assert process.stdin is not None

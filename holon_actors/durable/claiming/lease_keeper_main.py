@@ -47,12 +47,28 @@ def seconds_until_due(now: float, alive_at: float, written_at: float, lease_s: f
     return max(written_at + _LATE * lease_s - now, 0.0)
 
 
+def renewal_report(lease_s: float) -> str:
+    """Return the line from which the supervisor of a process learns of a renewal."""
+    return f"lease {lease_s} {SILENCE_MAX_S}"
+
+
 class Keeper:
-    """Extends the lease in the row `key`, whose expiry is the value number `until_at`."""
+    """Extends the lease in the row `key`, whose expiry is the value number `until_at`. It reports
+    each extension to the pipe `watchdog`.
+    """
 
     def __init__(
-        self, *, parent: int, shared: int, address: str, key: str, until_at: int, lease_s: float
+        self,
+        *,
+        parent: int,
+        shared: int,
+        address: str,
+        key: str,
+        until_at: int,
+        lease_s: float,
+        watchdog: int | None = None,
     ) -> None:
+        self._watchdog = watchdog
         self._parent = parent
         self._times = memoryview(mmap.mmap(shared, SHARED_BYTES)).cast("d")
         self._address = address
@@ -129,6 +145,11 @@ class Keeper:
         if now - self._written_at() > OUTAGE * self._lease_s:
             self._times[RECOVERED_AT] = now  # first, as the engine may read between the two
         self._times[EXTENDED_AT] = started
+        if self._watchdog is not None:
+            from contextlib import suppress
+
+            with suppress(OSError):  # the supervisor is suspended, or has died
+                os.write(self._watchdog, f"{renewal_report(self._lease_s)}\n".encode())
 
 
 def _exit_with(parent: int) -> None:

@@ -1,0 +1,16 @@
+"""The value of `--tokens`, which may come from a file."""
+
+from __future__ import annotations
+
+__all__ = ["tokens_of"]
+
+
+def tokens_of(text: str | None) -> list[str]:
+    """Return the tokens, which commas or line breaks separate. Among several lines, one that starts
+    with `#` is a comment.
+    """
+    lines = [line.strip() for line in (text or "").strip().splitlines()]
+    if len(lines) > 1:
+        lines = [line for line in lines if not line.startswith("#")]
+    tokens = (token.strip() for line in lines for token in line.split(","))
+    return [token for token in tokens if token]

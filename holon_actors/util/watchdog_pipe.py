@@ -1,0 +1,30 @@
+"""The pipe over which a process of `holon serve --processes` reports to its supervisor.
+
+It belongs to the process, as the lease of any engine in it counts.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+__all__ = ["report_to_watchdog", "set_watchdog_pipe", "watchdog_pipe"]
+
+_pipes: dict[int, int] = {}  # by process id, so that a fork has none
+
+
+def set_watchdog_pipe(descriptor: int) -> None:
+    """Report to this pipe from now on. Writing to it must not block."""
+    _pipes[os.getpid()] = descriptor
+
+
+def watchdog_pipe() -> int | None:
+    """Return the descriptor, or None if no supervisor watches this process."""
+    return _pipes.get(os.getpid())
+
+
+def report_to_watchdog(line: str) -> None:
+    """Write a line, if there is a pipe."""
+    if (descriptor := watchdog_pipe()) is not None:
+        with suppress(OSError):  # the supervisor is suspended, or has died
+            os.write(descriptor, f"{line}\n".encode())
