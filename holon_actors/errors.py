@@ -6,7 +6,8 @@ exception. You can catch either.
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.util.wire_names import wire_named
 
@@ -26,6 +27,10 @@ __all__ = [
 
 # The module that is public for these errors, and that pickles name.
 _RAFT_ERRORS = "holon_actors.distributed.consensus.errors"
+# The attribute with a rejection's status and headers, as JSON. Other nodes, also older ones, pass
+# on attributes that are strings of at most this length.
+_HTTP_SETTINGS = "holon_http"
+_HTTP_SETTINGS_MAX = 8_000
 
 
 @wire_named("holon_actors.errors.HolonError")
@@ -90,7 +95,62 @@ class Rejected(HolonError):
     `INVALID_ARGUMENT`. Also the base class of the other rejections.
 
     The message reaches the caller. A rejection is retried only by a `retry_on` that names it.
+
+    `status`, from 400 to 499, replaces the HTTP status of the class, and `headers` are added to the
+    HTTP response. Both are attributes too. gRPC ignores them. Raises `ValueError` for another
+    status, and for headers that a `Response` would not take.
     """
+
+    def __init__(
+        self,
+        *args: object,
+        status: int | None = None,
+        headers: Mapping[str, str] | None = None,
+        **of_other_bases: Any,
+    ) -> None:
+        super().__init__(*args, **of_other_bases)
+        if status is not None or headers is not None:
+            vars(self)[_HTTP_SETTINGS] = _http_settings_text(status, headers)
+
+    if TYPE_CHECKING:
+        status: int | None
+        headers: Mapping[str, str]
+    else:
+        # Not properties: a subclass may have attributes or fields of its own with these names.
+        def __getattr__(self, name):
+            if name not in ("status", "headers"):
+                return object.__getattribute__(self, name)
+            status, headers = http_settings_of(self)
+            return status if name == "status" else headers
+
+
+def _http_settings_text(status: object, headers: object) -> str:
+    import json  # noqa: PLC0415  # slow to import
+
+    checked, lines = _checked_http_settings(status, headers)
+    text = json.dumps([checked, dict(lines)])
+    if len(text) > _HTTP_SETTINGS_MAX:
+        raise ValueError(f"the headers of a rejection exceed {_HTTP_SETTINGS_MAX:,} characters")
+    return text
+
+
+def _checked_http_settings(status: object, headers: object) -> tuple[int | None, Mapping[str, str]]:
+    from holon_actors.util import response_headers  # noqa: PLC0415  # few errors need it
+
+    checked = None if status is None else response_headers.checked_status(status, 400, 499)
+    return checked, response_headers.ResponseHeaders(headers)
+
+
+def http_settings_of(error: BaseException | None) -> tuple[int | None, Mapping[str, str]]:
+    """Return the status and the headers that a rejection was given. They are checked again, as it
+    may come from another node or from a store.
+    """
+    import json  # noqa: PLC0415  # slow to import
+
+    try:
+        return _checked_http_settings(*json.loads(vars(error)[_HTTP_SETTINGS]))
+    except (KeyError, TypeError, ValueError, RecursionError):
+        return _checked_http_settings(None, None)
 
 
 @wire_named("holon.Unauthenticated")

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.results import Ok
+from holon_actors.typed_values.responses import Response
 
 
 class Missing:
@@ -48,6 +50,18 @@ class Cache:
         # Invariant: len(entries) <= size_max.
         if self._size_max is not None and len(self._entries) > self._size_max:
             self._entries.popitem(last=False)
+
+
+def sets_cookies(result: Any) -> bool:
+    """Return whether a result is a `Response` with cookies, which belong to one caller. It may also
+    be in an `Ok`, or among the results of `parallel` or `map`.
+    """
+    parts = result.values() if type(result) is dict else result
+    for part in parts if type(result) in (dict, list, tuple) else (result,):
+        inner = part.value if type(part) is Ok else part
+        if type(inner) is Response and inner.cookies:
+            return True
+    return False
 
 
 # The most common types of input, which are hashable as they are.

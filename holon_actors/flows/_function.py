@@ -25,6 +25,11 @@ from holon_actors.flows.resources import Resource, check_sync_needs, needs_of
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.field_defaults import field_defaults, with_field_defaults
 
+NO_DURABLE_RESPONSE = (
+    "a job cannot return a Response, as its result outlives the request; return the value, or"
+    " submit the job from another flow that returns the Response"
+)
+
 
 @dataclass(frozen=True, eq=False)
 class FunctionBody(Body):
@@ -91,6 +96,8 @@ class FunctionBody(Body):
                 f"parameter {upload!r} takes an UploadFile, which cannot be stored; save the file"
                 " first, and pass its location"
             )
+        elif _returns_response(self.function):
+            reason = NO_DURABLE_RESPONSE
         else:
             return
         raise ConfigError(f"flow {name!r} has durable=True: {reason}")
@@ -210,6 +217,15 @@ def _upload_parameter(function: Callable[..., Any]) -> str | None:
 
     hints = hints_of(function)
     return next((name for name in hints if name != "return" and has_upload(hints[name])), None)
+
+
+def _returns_response(function: Callable[..., Any]) -> bool:
+    responses = sys.modules.get("holon_actors.typed_values.responses")
+    if responses is None:
+        return False
+    from holon_actors.typed_values.hints import hints_of  # noqa: PLC0415  # few need it
+
+    return bool(responses.is_response_hint(hints_of(function).get("return")))
 
 
 def _of_undecorated(module_name: str, qualified: str) -> FunctionBody:

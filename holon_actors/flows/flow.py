@@ -98,6 +98,10 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
             facts.update(_function_attributes(body.wrapped_function))
         if body.is_async:
             facts.setdefault("__name__", self.label)  # `inspect` requires it of a function
+        if meta is not None and meta.durable and body.parts:
+            from holon_actors.flows.result_type import check_job_result  # noqa: PLC0415
+
+            check_job_result(self)
 
     @cached_property
     def meta(self) -> FlowMeta:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Union, get_args, get_origin
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.errors import ConfigError
+from holon_actors.flows._function import NO_DURABLE_RESPONSE, FunctionBody
 from holon_actors.flows.combinators.basic import TapBody, ValidateBody, identity
 from holon_actors.flows.combinators.branching import ParallelBody, RaceBody, SplitBody
 from holon_actors.flows.combinators.choice import WhenBody
@@ -16,12 +17,13 @@ from holon_actors.flows.combinators.waiting import SleepBody
 from holon_actors.flows.results import Ok
 from holon_actors.flows.shape import outcome_of
 from holon_actors.typed_values.hints import hints_of
+from holon_actors.typed_values.responses import is_response_hint, mentions_response, sent_hint
 from holon_actors.typed_values.results import ResultEncoder
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = ["result_encoder", "result_hint"]
+__all__ = ["check_job_result", "result_encoder", "result_hint"]
 
 _LISTS = (list, set, frozenset, Sequence, Collection, Iterable)
 
@@ -30,18 +32,32 @@ def result_encoder(flow: Flow[Any, Any]) -> ResultEncoder:
     """Return the encoder of a flow's results, or of its items if it is a generator."""
     made: ResultEncoder | None = flow.__dict__.get("_result_encoder")
     if made is None:
-        made = flow.__dict__["_result_encoder"] = ResultEncoder(result_hint(flow))
+        made = ResultEncoder(result_hint(flow), has_responses=_has_responses(flow))
+        flow.__dict__["_result_encoder"] = made
     return made
 
 
 def result_hint(flow: Flow[Any, Any]) -> Any:
     """Return the type of a flow's result, or of one item if it is a generator. `Any` if nothing is
-    declared.
+    declared, and `T` for a `Response[T]`.
     """
     last = outcome_of(flow).body
     if isinstance(last, FunctionBody) and last.is_generator:
-        return next(iter(get_args(hints_of(last.function).get("return"))), Any)
-    return _hint_of(flow, Any)
+        return sent_hint(next(iter(get_args(hints_of(last.function).get("return"))), Any))
+    return sent_hint(_hint_of(flow, Any))
+
+
+def check_job_result(flow: Flow[Any, Any]) -> None:
+    """Raise `ConfigError` if a durable flow is declared to return a `Response`."""
+    if is_response_hint(_hint_of(flow, Any)):
+        raise ConfigError(f"flow {flow.meta.name!r} is durable: {NO_DURABLE_RESPONSE}")
+
+
+def _has_responses(flow: Flow[Any, Any]) -> bool:
+    body = flow.body
+    if isinstance(body, FunctionBody):
+        return mentions_response(hints_of(body.function).get("return"))
+    return any(_has_responses(part.flow) for part in body.parts)
 
 
 def _hint_of(flow: Flow[Any, Any], given: Any) -> Any:
@@ -83,7 +99,8 @@ def _of_branches(body: ParallelBody | SplitBody, given: Any) -> Any:
     names = getattr(body, "names", None)
     if names is None:
         return tuple[*hints]  # type: ignore[valid-type]
-    return TypedDict("Branches", dict(zip(names, hints, strict=True)))  # type: ignore[operator]
+    fields = dict(zip(names, map(sent_hint, hints), strict=True))
+    return TypedDict("Branches", fields)  # type: ignore[operator]
 
 
 def _any_of(hints: Iterable[Any]) -> Any:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from dataclasses import KW_ONLY, dataclass
+from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
@@ -39,6 +40,7 @@ class Route:
       default the server's.
     - `timeout`: the time limit of a call, in seconds or as a string such as "5min". By default the
       server's.
+    - `responses`: descriptions of further statuses for OpenAPI, such as `{303: "Moved"}`.
 
     Raises `ConfigError` if a value is invalid.
     """
@@ -48,6 +50,7 @@ class Route:
     status: int = 200
     max_body: int | str | None = None
     timeout: Duration | None = None
+    responses: Mapping[int, str] | None = field(default=None, hash=False, repr=False)
 
     def __post_init__(self) -> None:
         if type(self.pattern) is not str or self.method not in METHODS:
@@ -66,6 +69,17 @@ class Route:
             timeout_s = parse_duration(self.timeout, f"route {self.pattern!r}: timeout")
             if not isinstance(self.timeout, str | int):  # older nodes take no `timedelta`
                 object.__setattr__(self, "timeout", timeout_s)
+        if self.responses is not None:
+            object.__setattr__(self, "responses", self._checked_responses(self.responses))
+
+    def _checked_responses(self, responses: object) -> dict[int, str]:
+        if not isinstance(responses, Mapping) or not all(
+            isinstance(status, int) and status in range(200, 600) and isinstance(text, str)
+            for status, text in responses.items()
+        ):
+            expected = 'descriptions by status from 200 to 599, such as {303: "Moved"}'
+            raise self._invalid(f"responses={responses!r}: expected {expected}")
+        return {int(status): text for status, text in responses.items()}
 
     def _invalid(self, reason: str) -> ConfigError:
         return ConfigError(f"route {self.pattern!r}: {reason}")
@@ -94,6 +108,6 @@ class Route:
             match = _SEGMENT.fullmatch(text)
             if match is None:
                 raise self._invalid(f"{text!r} must have at most one field, written as {{name}}")
-            before, field, rest, after = match.groups("")
-            found.append(Segment(before, field, after, bool(rest)))
+            before, name, rest, after = match.groups("")
+            found.append(Segment(before, name, after, bool(rest)))
         return tuple(found)

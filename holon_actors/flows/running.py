@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.errors import ConfigError, Unauthenticated
 from holon_actors.typed_values.setting_checks import require
-from holon_actors.util.headers import Headers
+from holon_actors.util.headers import Cookies, Headers
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -98,6 +98,11 @@ class CallInfo:
         in any case. Empty in a direct call, a mesh call and a job.
         """
         return Headers(self._origin.headers)
+
+    @property
+    def cookies(self) -> Mapping[str, str]:
+        """The values of the request's cookies, by name. Empty where `headers` is."""
+        return Cookies(self._origin.headers)
 
     @property
     def peer(self) -> str | None:

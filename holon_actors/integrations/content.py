@@ -13,6 +13,7 @@ from pydantic_core import from_json
 
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import ContentError, finite_float, mark_bytes, read_float
+from holon_actors.typed_values.responses import Response
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.served_values import with_bytes
 
@@ -100,6 +101,8 @@ def _write_msgpack(encoder: ResultEncoder, value: Any) -> bytes:
 
 
 def _write_bytes(_: ResultEncoder, value: Any) -> bytes:
+    if type(value) is Response:
+        value = value.value
     if isinstance(value, FileResponse):
         return value.read()
     if isinstance(value, str):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.mesh.service_table import ServiceTable
+from holon_actors.serving.call import Code
 from holon_actors.serving.statistics import BOUNDS_S
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
@@ -38,8 +39,8 @@ def read_router(table: ServiceTable, readings: Readings) -> None:
         breakers: dict[str, str] = {}  # by instance
         for service in table.callable_as(flow):
             counted = service.statistics
-            for code, count in counted.calls.items():
-                readings.add(CALLS, count, flow, code)
+            for code in Code:
+                readings.add(CALLS, counted.calls[code], flow, code)
             taken = Distribution(BOUNDS_S, tuple(counted.latencies), counted.seconds)
             readings.add(SECONDS, taken, flow)
             for view in service.balancer.endpoints():

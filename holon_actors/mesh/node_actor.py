@@ -198,6 +198,7 @@ class NodeActor(Actor):
         try:
             execution = self._server.begin(call_of(message), end)
         except Exception as error:  # noqa: BLE001  # a malformed message: the caller has to know
+            self._server.count_error(None, Code.FAILED)
             return _answered(Answer(Code.FAILED, error=error))
         finally:
             current_node.reset(token)
@@ -221,6 +222,7 @@ class NodeActor(Actor):
             _reply(reply, Answered(Code.CANCELLED.value))
             return
         except Exception as error:  # noqa: BLE001  # a malformed message: the caller has to know
+            self._server.count_error(None, Code.FAILED)
             answer = Answer(Code.FAILED, error=error)
         finally:
             self._streams.pop((sender, message.number), None)
@@ -244,6 +246,7 @@ class NodeActor(Actor):
                 async with asyncio.timeout(call.timeout):
                     await wait_room(sender)
             except TimeoutError as error:
+                self._server.count_error(call.flow, Code.TIMED_OUT)
                 return Answer(Code.TIMED_OUT, error=error)
             if call.timeout is not None:
                 call.timeout -= self.system.clock() - began

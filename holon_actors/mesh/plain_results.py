@@ -13,6 +13,7 @@ from uuid import UUID
 
 from holon_actors.flows.results import Err, Ok
 from holon_actors.typed_values.json_walker import fields_of, json_walker
+from holon_actors.typed_values.responses import Response, with_value
 from holon_actors.util.lazy_items import dump_model
 
 __all__ = ["without_classes"]
@@ -24,8 +25,8 @@ _STANDARD = frozenset({date, datetime, timedelta, Decimal, UUID})
 def without_classes(value: Any) -> Any:
     """Return a value with dicts for dataclasses and models, and their values for enums.
 
-    `Ok` and `Err` stay, as every caller has them. Any other value stays too: if it cannot be
-    serialized, sending it raises an error that names it.
+    `Ok`, `Err` and `Response` stay, as every caller has them. Any other value stays too: if it
+    cannot be serialized, sending it raises an error that names it.
     """
     return _walk(value)
 
@@ -36,6 +37,8 @@ def _convert_other(value: Any) -> Any:
         return value
     if kind is Ok:
         return Ok(_walk(value.value))
+    if kind is Response:
+        return with_value(value, _walk(value.value))
     if isinstance(value, Enum):
         return _walk(value.value)
     if isinstance(value, Mapping):

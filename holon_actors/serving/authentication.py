@@ -16,7 +16,7 @@ from holon_actors.runtime.submission import submit_now
 from holon_actors.serving.call import Answer, Code
 from holon_actors.serving.errors import AuthenticationFailed, ServerDraining
 from holon_actors.serving.jobs import Jobs
-from holon_actors.util.headers import Headers
+from holon_actors.util.headers import Cookies, Headers
 
 __all__ = ["Authenticator", "Credentials"]
 
@@ -31,6 +31,7 @@ class Credentials:
 
     - `token`: the bearer token, or None.
     - `headers`: the HTTP headers or the gRPC metadata, by their names in any case.
+    - `cookies`: the values of the request's cookies, by name.
     - `certificate`: the verified client certificate, as `ssl.SSLSocket.getpeercert` returns it, or
       None. Over gRPC it has only the common name in "subject", and "subjectAltName".
     """
@@ -48,6 +49,11 @@ class Credentials:
             {name.lower(): value for name, value in (headers or {}).items()}
         )
         self.certificate = certificate
+
+    @property
+    def cookies(self) -> Mapping[str, str]:
+        """The values of the request's cookies, by name."""
+        return Cookies(self.headers)
 
     def __repr__(self) -> str:
         return f"<Credentials {'with' if self.token else 'without'} a token>"  # it is a secret

@@ -9,6 +9,8 @@ from typing import Any
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
 from holon_actors.flows.flow import goes_by_kind
+from holon_actors.flows.result_type import check_job_result
+from holon_actors.flows.stages import is_durable
 from holon_actors.runtime.streaming import is_generator
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
 from holon_actors.serving.hinted_classes import allow_hinted_classes
@@ -54,6 +56,7 @@ class Catalog:
 
     def __init__(self, flows: Flows = ()) -> None:
         self._flows: dict[str, dict[str | None, ServedFlow]] = {}
+        self.additions = 0  # changes with each flow that is added
         if isinstance(flows, Mapping):
             for name, each in flows.items():
                 self.add(name, each)
@@ -88,11 +91,13 @@ class Catalog:
             tags=meta.tags if tags is None else tags,
         )
         entry = ServedFlow(name, made, facts.version, facts.tags, is_generator(made))
-        versions = self._flows.setdefault(name, {})
-        if entry.version in versions:
+        if entry.version in self._flows.get(name, ()):
             raise ConfigError(f"a flow {name!r} with version {entry.version!r} is already served")
+        if is_durable(made):
+            check_job_result(made)
         allow_hinted_classes(made)
-        versions[entry.version] = entry
+        self.additions += 1
+        self._flows.setdefault(name, {})[entry.version] = entry
         return entry
 
     def remove(self, name: str, version: str | None = None) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 
 from holon_actors import errors
 from holon_actors.errors import HolonError
+from holon_actors.flows.errors import FlowOutputError
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -27,6 +28,11 @@ def listed(versions: Collection[str | None]) -> str:
     """Return the versions of a flow as a text."""
     texts = [repr(version) for version in versions if version is not None]
     return ", ".join([*texts, "one without a version"] if None in versions else texts)
+
+
+def late_response(flow: str) -> FlowOutputError:
+    """Return the error of a stream that yields a `Response` after its first item."""
+    return FlowOutputError(flow, "only the first item of a stream may be a Response")
 
 
 @wire_named("holon_actors.serving.errors.ServingError")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from holon_actors.typed_values.responses import Response
+
 __all__ = ["is_large"]
 
 _ITEMS_MAX = 2_000  # they take a few milliseconds at most, and a thread costs a tenth of one
@@ -22,6 +24,8 @@ def is_large(value: Any) -> bool:
         if len(value) > _ITEMS_MAX:
             return True
         fields = value if kind is dict else None
+    elif kind is Response:
+        return is_large(value.value)
     else:
         fields = getattr(value, "__dict__", None)
         if hasattr(kind, "__array__") and len(getattr(value, "shape", ())):  # an array or a table

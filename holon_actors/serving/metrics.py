@@ -6,16 +6,17 @@ from collections.abc import Iterable, Mapping
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.metrics import read_system
+from holon_actors.serving.call import Code
 from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
 from holon_actors.telemetry.application_metrics import read_default_registry
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
-__all__ = ["METRICS", "metrics_text", "read_flows", "readings_of"]
+__all__ = ["METRICS", "metrics_text", "read_flows", "read_unmatched", "readings_of"]
 
 CALLS = Metric(
     "holon_flow_calls_total",
     "counter",
-    "Finished calls, by outcome.",
+    "Finished calls, by outcome, also those that were rejected before the flow ran.",
     ("flow", "code"),
 )
 UNDER_WAY = Metric("holon_flow_calls_under_way", "gauge", "Calls in flight.", ("flow",))
@@ -23,7 +24,15 @@ SECONDS = Metric(
     "holon_flow_seconds", "histogram", "The time from a call until its response.", ("flow",)
 )
 
-METRICS = (CALLS, UNDER_WAY, SECONDS)
+UNMATCHED = Metric(
+    "holon_unmatched_calls_total",
+    "counter",
+    "Requests that got an error and belong to no served flow, such as those for an unknown path.",
+    ("code",),
+)
+
+_OF_FLOWS = (CALLS, UNDER_WAY, SECONDS)
+METRICS = (*_OF_FLOWS, UNMATCHED)
 
 
 def metrics_text(
@@ -44,16 +53,25 @@ def readings_of(
     read_flows(statistics, readings)
     for system in dict.fromkeys(systems):
         found = read_system(system)
-        found.drop(*METRICS)  # those of all servers on the system, this one included
+        found.drop(*_OF_FLOWS)  # those of all servers on the system, this one included
         readings.take(found)
     read_default_registry(readings)
     return readings
 
 
 def read_flows(statistics: Mapping[str, FlowStatistics], readings: Readings) -> None:
-    """Add calls by outcome, calls under way, and latencies, of each flow."""
+    """Add calls by outcome, calls under way, and latencies, of each flow. Every outcome has a
+    series from the start, as `rate()` would miss the count that starts one.
+    """
     for name, flow in statistics.items():
-        for code, count in flow.calls.items():
-            readings.add(CALLS, count, name, code)
+        for code in Code:
+            readings.add(CALLS, flow.calls[code], name, code)
         readings.add(UNDER_WAY, flow.in_flight, name)
         readings.add(SECONDS, Distribution(BOUNDS_S, tuple(flow.latencies), flow.seconds), name)
+
+
+def read_unmatched(counts: Mapping[Code, int], readings: Readings) -> None:
+    """Add the errors of requests that belong to no flow."""
+    for code in Code:
+        if code is not Code.OK:
+            readings.add(UNMATCHED, counts.get(code, 0), code)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextvars import Context as VariableContext
 from contextvars import copy_context
@@ -43,7 +44,7 @@ from holon_actors.serving.errors import FlowNotServed, ServerDraining, StreamNee
 from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.large_results import is_large
-from holon_actors.serving.metrics import read_flows
+from holon_actors.serving.metrics import read_flows, read_unmatched
 from holon_actors.serving.rejections import is_rejection, rejection_code
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
@@ -51,6 +52,7 @@ from holon_actors.telemetry.metric_values import Readings
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace, valid_baggage
 from holon_actors.typed_values.json_values import exact_value
+from holon_actors.typed_values.responses import Response, with_value
 from holon_actors.util.random_source import RandomSource
 
 __all__ = ["FlowServer"]
@@ -91,7 +93,9 @@ class FlowServer:
         self.catalog = catalog
         self.engine = engine
         self.jobs: Jobs | None = None  # of a server with a store
-        self.statistics: dict[str, FlowStatistics] = {}  # by the flow's name
+        self._statistics: dict[str, FlowStatistics] = {}  # by the flow's name
+        self._additions = 0  # of the catalog, when `_statistics` last had all its flows
+        self._unmatched: Counter[Code] = Counter()  # rejected requests that name no flow
         self._clock = clock
         self._rng = rng
         self._answers = None if store is None else StoredAnswers(store, encoding)
@@ -122,9 +126,26 @@ class FlowServer:
         """True if the engine retries failed executions. Each input then needs one of its own."""
         return self.engine._retries
 
+    @property
+    def statistics(self) -> dict[str, FlowStatistics]:
+        """The call statistics by flow name, also of flows that have had no call."""
+        if self._additions != self.catalog.additions:
+            self._additions = self.catalog.additions
+            for name in self.catalog.names:
+                self._statistics.setdefault(name, FlowStatistics())
+        return self._statistics
+
+    def count_error(self, flow: str | None, code: Code) -> None:
+        """Count an error that a protocol sends by itself, without `answer`. A name that is not
+        served is not kept, as callers could send any number of them.
+        """
+        statistics = None if flow is None else self.statistics.get(flow)
+        (self._unmatched if statistics is None else statistics.calls)[code] += 1
+
     def read_metrics(self, readings: Readings) -> None:
         """Add the call statistics of all flows to `readings`."""
         read_flows(self.statistics, readings)
+        read_unmatched(self._unmatched, readings)
 
     async def answer(self, call: Call, put: Put | None = None) -> Answer:
         """Run the flow of a call, and return its result or error. With `put` the flow is a
@@ -196,17 +217,19 @@ class FlowServer:
 
     def _found(self, call: Call) -> ServedFlow | Answer:
         if self._draining and (self._cancelling or not call.nested):
+            self.count_error(call.flow, Code.DRAINING)
             return _refusal()
         try:
             return call.served or self.catalog.find(call.flow, call.version)
         except FlowNotServed as error:
+            self.count_error(call.flow, Code.NOT_FOUND)
             return Answer(Code.NOT_FOUND, error=error)
 
     def _enter(self, served: ServedFlow) -> tuple[FlowStatistics, float]:
         """Count a call that begins. Returns what `_leave` needs."""
-        statistics = self.statistics.get(served.name)
+        statistics = self._statistics.get(served.name)
         if statistics is None:
-            statistics = self.statistics[served.name] = FlowStatistics()
+            statistics = self._statistics[served.name] = FlowStatistics()
         statistics.in_flight += 1
         self._in_flight += 1
         return statistics, self._clock()
@@ -268,10 +291,14 @@ class FlowServer:
     async def _converted(self, call: Call, answer: Answer) -> Answer:
         if call.convert is None or answer.code is not Code.OK:
             return answer
+        result = answer.value
+        value = result.value if type(result) is Response else result
         try:
-            if self._external and is_large(answer.value):
-                return Answer(Code.OK, await asyncio.to_thread(call.convert, answer.value))
-            return Answer(Code.OK, call.convert(answer.value))
+            if self._external and is_large(value):
+                value = await asyncio.to_thread(call.convert, value)
+            else:
+                value = call.convert(value)
+            return Answer(Code.OK, with_value(result, value) if type(result) is Response else value)
         except Exception as error:  # noqa: BLE001  # whatever a serializer of the user's raises
             self.engine._calls.undelivered(call.flow, error)
             return Answer(Code.FAILED, error=error)
@@ -328,7 +355,7 @@ class FlowServer:
     def _span_of(self, call: Call, tracer: Tracer | None) -> TraceContext:
         """Return the span of a call: in its caller's trace, or the first one of a new trace."""
         if call.trace is not None:
-            span = call.trace.child(self._rng)
+            span = call.trace.child(self._rng) if tracer is None else tracer.join(call.trace)
         else:
             span = TraceContext.begin(self._rng) if tracer is None else tracer.draw()
             if call.baggage:
@@ -381,7 +408,7 @@ class FlowServer:
     def _may_drop(self, served: ServedFlow) -> bool:
         """Return whether to drop a call whose time was over when it came."""
         limit = self._drop_limits.setdefault(served.name, DropLimit())
-        return limit.may_drop(self.statistics[served.name].calls.total(), self._clock())
+        return limit.may_drop(self._statistics[served.name].calls.total(), self._clock())
 
     async def drain(self, timeout: float) -> int:
         """Stop accepting calls, wait for the calls in flight, and cancel those that remain after

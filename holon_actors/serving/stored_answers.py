@@ -21,6 +21,7 @@ from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, Sto
 from holon_actors.serving.idempotency import IdempotencyStore, Record
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.rejections import is_rejection
+from holon_actors.typed_values.responses import Response, settings_of, with_settings
 
 __all__ = ["Encoding", "StoredAnswers"]
 
@@ -247,15 +248,19 @@ class StoredAnswers:
         return self._decoded(record.answer)
 
     def _encoded(self, answer: Answer) -> bytes:
+        if type(answer.value) is Response:
+            # Beside the value and not in it, so that no result can be mistaken for settings.
+            result = answer.value
+            return self._encoding.dumps([answer.code.value, result.value, settings_of(result)])
         if answer.error is None:
             return self._encoding.dumps([answer.code.value, answer.value])
         # Also a rejection: servers of earlier versions do not know its code.
         return self._encoding.dumps([Code.FAILED.value, describe(answer.error)])
 
     def _decoded(self, data: bytes) -> Answer:
-        code, value = self._encoding.loads(data)
+        code, value, *settings = self._encoding.loads(data)
         if code == Code.OK:
-            return Answer(Code.OK, value)
+            return Answer(Code.OK, with_settings(value, settings[0]) if settings else value)
         error = rebuild(value)
         return Answer(Code.REJECTED if is_rejection(error) else Code(code), error=error)
 

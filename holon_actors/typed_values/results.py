@@ -20,6 +20,7 @@ from typing import Any, Optional, Union, get_args, get_origin
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_walker import fields_of, json_walker
+from holon_actors.typed_values.responses import Response, without_responses
 from holon_actors.typed_values.result_checks import direct_check
 from holon_actors.typed_values.result_fitting import MISFIT, ResultFitting
 from holon_actors.typed_values.result_rules import ResultRules
@@ -43,9 +44,12 @@ _REPLACED: dict[Any, Any] = {Collection: Iterable, defaultdict: dict}
 class ResultEncoder:
     """Encodes the results that are declared as `hint`. Both methods raise `ResultNotJson`, which
     names the place, and whatever a serializer of the user's raises.
+
+    Of a `Response` they encode the value. With `has_responses`, the items of a result may be such.
     """
 
-    def __init__(self, hint: Any) -> None:
+    def __init__(self, hint: Any, *, has_responses: bool = False) -> None:
+        self._has_responses = has_responses
         self._schema = None if hint is Any else core_schema_of(_with_known_containers(hint))
         rules = None if self._schema is None else ResultRules(self._schema, _untyped_text)
         self._rules = rules if rules is not None and rules.needs_pydantic else None
@@ -62,6 +66,8 @@ class ResultEncoder:
 
     def json(self, value: Any) -> bytes:
         """Return JSON text, in which bytes are base64 as `json_values` describes."""
+        if type(value) is Response:
+            value = value.value
         rules = self._rules
         if rules is None:
             return _untyped_json(value)
@@ -77,6 +83,8 @@ class ResultEncoder:
 
     def values(self, value: Any) -> Any:
         """Return JSON values, with bytes, NaN and infinities as they are."""
+        if type(value) is Response:
+            value = value.value
         if self._rules is None:
             return _untyped(value)
         if self._has_iterables:
@@ -88,7 +96,7 @@ class ResultEncoder:
                 return without_marked(found) if has_bytes else found
         except Exception:  # noqa: BLE001, S110  # as above
             pass
-        return self._fitted.values(value)
+        return self._fitted.values(without_responses(value) if self._has_responses else value)
 
     @cached_property
     def _for_values(self) -> tuple[Any, bool]:
@@ -215,6 +223,8 @@ def _simpler(value: Any) -> Any:
     if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value)
     cls: Any = type(value)
+    if cls is Response:
+        return _untyped(value.value)
     if hasattr(cls, "__pydantic_serializer__") and _encoder_of(cls)._rules is not None:
         return _encoder_of(cls).values(value)
     if is_dataclass(cls):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["Headers", "JoinedLater", "joined"]
+__all__ = ["Cookies", "Headers", "JoinedLater", "joined"]
 
 
 def joined(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
@@ -40,6 +40,35 @@ class Headers(Mapping[str, str]):
 
     def __repr__(self) -> str:
         return f"<Headers {', '.join(self._values)}>"  # the values may be secrets
+
+
+class Cookies(Mapping[str, str]):
+    """The cookies of a request by name, read-only, from its headers by their names in lower case.
+
+    A malformed cookie does not hide the others. Of two with one name the first counts, which has
+    the longer path.
+    """
+
+    __slots__ = ("_values",)
+
+    def __init__(self, headers: Mapping[str, str]) -> None:
+        self._values: dict[str, str] = {}
+        for pair in headers.get("cookie", "").split(";"):
+            name, equals, value = (part.strip(" \t") for part in pair.partition("="))
+            if name and equals:
+                self._values.setdefault(name, value)
+
+    def __getitem__(self, name: str) -> str:
+        return self._values[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._values)
+
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def __repr__(self) -> str:
+        return f"<Cookies {[*self._values]}>"  # the values may be secrets
 
 
 class JoinedLater(Mapping[str, str]):

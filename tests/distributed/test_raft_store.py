@@ -10,7 +10,8 @@ from typing import Any
 from holon_actors import Engine, flow
 from holon_actors.distributed import RaftStore
 from holon_actors.distributed.consensus.machines import KeyValueStore
-from holon_actors.serving import Call, Catalog, Code, FlowServer, Record
+from holon_actors.integrations.http import Cookie, Response
+from holon_actors.serving import Call, Catalog, Code, FlowServer, Record, json_encoding
 from tests.distributed.consensus.machines.key_value.conftest import in_simulation
 
 __all__ = ["in_simulation"]
@@ -121,5 +122,28 @@ def test_two_servers_run_a_call_with_a_key_once(in_simulation: Run) -> None:
             assert (await second.answer(call)).code is Code.KEY_IN_USE
             assert (await calling).value == (await second.answer(call)).value == 5
         assert ran == [5]
+
+    in_simulation(scenario)
+
+
+def test_another_server_replays_the_settings_of_a_response(in_simulation: Run) -> None:
+    made = Response(1, status=201, headers={"Location": "/a"}, cookies=[Cookie("a", "1")])
+    results = [made]
+
+    async def create() -> Response[int]:
+        return results.pop()
+
+    async def scenario(kv: KeyValueStore, _: Any) -> None:
+        async with Engine() as engine:
+            for seed in range(2):
+                server = FlowServer(
+                    Catalog([create]),
+                    engine,
+                    clock=asyncio.get_running_loop().time,
+                    rng=random.Random(seed),
+                    store=RaftStore(kv),
+                    encoding=json_encoding,
+                )
+                assert (await server.answer(Call(flow="create", idempotency_key="k"))).value == made
 
     in_simulation(scenario)

@@ -14,7 +14,7 @@ from threading import Lock, get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows._cache import MISSING, Cache, key_of
+from holon_actors.flows._cache import MISSING, Cache, key_of, sets_cookies
 from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
@@ -136,7 +136,7 @@ class MemoizeBody(Body):
                 return call(value)
             computation.done.result() if wait is None else wait(computation.done)
             if computation.error is None:
-                return computation.value
+                return call(value) if sets_cookies(computation.value) else computation.value
             error = computation.error.copy()
             if isinstance(error, StageCancelled):  # only its own caller has given up
                 return run(value)
@@ -157,8 +157,9 @@ class MemoizeBody(Body):
         finally:
             if token is not None:
                 current_step.reset(token)
+            is_kept = computation.error is None and not sets_cookies(computation.value)
             with self._lock:
-                if computation.error is None:
+                if is_kept:
                     self._cache.put(running[0], computation.value, current_clock().monotonic())
                 del self._computations[running]
             computation.done.set_result(None)
@@ -179,8 +180,9 @@ class MemoizeBody(Body):
                 result = await call(value)
             finally:
                 forget(key, slot)
-            with self._lock:
-                self._cache.put(key, result, get_running_loop().time())
+            if not sets_cookies(result):
+                with self._lock:
+                    self._cache.put(key, result, get_running_loop().time())
             return result
 
         def forget(key: Hashable, slot: Slot[SharedRun]) -> None:
@@ -198,13 +200,15 @@ class MemoizeBody(Body):
             slot = here.get(key)
             if slot is not None and (id(self), key) in _computing.get():
                 return await call(value)  # its own result: recurse, as without a cache
+            is_first = slot is None
             if slot is None:
                 slot = here[key] = Slot()
                 work = partial(compute, key, value, slot)
                 task = start_for([copy_context()], work, open_ended=True)
                 slot.open = SharedRun(task, partial(forget, key, slot))
             assert slot.open is not None
-            return await slot.open.wait()
+            result = await slot.open.wait()
+            return result if is_first or not sets_cookies(result) else await call(value)
 
         return run
 
@@ -249,7 +253,8 @@ def memoize(
 
     While `f` runs, other threads or tasks that call it with the same input wait for the same run,
     and get its result or its error. Errors are not cached. If a waiting caller is cancelled, the
-    others keep waiting; when all are cancelled, the run is cancelled too.
+    others keep waiting; when all are cancelled, the run is cancelled too. A `Response` with
+    cookies is neither cached nor shared: each waiting caller then runs `f` itself.
 
     Args:
         f: the flow or function, which should be pure.

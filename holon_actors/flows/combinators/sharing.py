@@ -8,10 +8,12 @@ with `store=`.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows._cache import sets_cookies
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
 from holon_actors.flows.decorator import to_flow
@@ -32,6 +34,10 @@ class ResultStore(Protocol):
     ) -> Any:
         """Return the result of a flow for an input, which is computed if nobody has it."""
         ...
+
+
+class _NotSharedError(Exception):
+    """Takes a result with cookies past a store, which keeps no errors."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -80,18 +86,27 @@ class StoredBody(Body):
             bound = bind_input(f"{wiring.label}(key=...)", parameters, value)
             return self.key(*bound.args, **bound.kwargs)
 
-        async def compute(value: Any) -> Any:
+        async def compute(value: Any, unshared: list[Any]) -> Any:
             token = current_step.set(shared_step([current_step.get()], open_ended=True))
             try:
-                return await call(value)
+                result = await call(value)
             finally:
                 current_step.reset(token)
+            if sets_cookies(result):
+                unshared.append(result)
+                raise _NotSharedError
+            return result
 
         async def run(value: Any) -> Any:
             shown, caller = key_of(value), current_caller.get()
             # Each authenticated caller has results of its own.
             own = name if caller is None else f"{name} for {caller!r}"
-            return await self.store.cached(own, shown, self.ttl_s, lambda: compute(value))
+            unshared: list[Any] = []
+            with suppress(_NotSharedError):
+                return await self.store.cached(
+                    own, shown, self.ttl_s, lambda: compute(value, unshared)
+                )
+            return unshared[0] if unshared else await call(value)
 
         return run
 

@@ -74,8 +74,9 @@ class GuardedReflection(reflection.aio.ReflectionServicer):  # type: ignore[misc
 class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has no types
     """Looks at the metadata of each call before its method is found."""
 
-    def __init__(self, tokens: BearerTokens) -> None:
+    def __init__(self, tokens: BearerTokens, on_refusal: Callable[[str], None]) -> None:
         self._tokens = tokens
+        self._on_refusal = on_refusal  # takes the path of the method
 
     async def intercept_service(
         self,
@@ -86,6 +87,7 @@ class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has 
         sent: dict[str, Any] = dict(details.invocation_metadata or ())
         if details.method.startswith(_OPEN) or self._tokens.accept(sent.get("authorization", "")):
             return await continuation(details)
+        self._on_refusal(details.method)
         return _REFUSAL
 
 

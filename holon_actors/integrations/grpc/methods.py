@@ -39,8 +39,10 @@ from holon_actors.integrations.grpc.statuses import schema_changed, status_of
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, ServedFlow
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
+from holon_actors.typed_values.responses import Response
 
 __all__ = ["Methods", "Serving"]
 
@@ -68,13 +70,14 @@ class Serving:
             return self.timeout_s if left_s is None else left_s
         return min(left_s, self.timeout_s)
 
-    async def caller_of(self, context: Context, origin: Origin) -> str | None:
+    async def caller_of(self, context: Context, origin: Origin, flow: str | None) -> str | None:
         """Return the identity of a caller, or end the call of one that is not admitted."""
         if self.authenticator is None:
             return None
         certificate, limit_s = certificate_of(context), self.timeout_of(context)
         found = await self.authenticator.identify(self.flows.engine, origin, certificate, limit_s)
         if isinstance(found, Answer):
+            self.flows.count_error(flow, found.code)
             await _abort(found, "authenticate", context, TraceContext.from_headers(origin.headers))
         return found
 
@@ -103,8 +106,13 @@ class Methods:
         self, serving: Serving, tokens: BearerTokens, options: list[tuple[str, int]]
     ) -> grpc.aio.Server:
         """Return a server that does not listen yet."""
+        by_path = {f"/{self.service}/{name}": each.name for name, each in self._flows.items()}
+
+        def count_refusal(path: str) -> None:
+            serving.flows.count_error(by_path.get(path), Code.REJECTED)
+
         made = grpc.aio.server(
-            interceptors=[TokenCheck(tokens)] if tokens else None, options=options
+            interceptors=[TokenCheck(tokens, count_refusal)] if tokens else None, options=options
         )
         handlers = {
             name: self._handler(name, served, serving, made) for name, served in self._flows.items()
@@ -114,11 +122,12 @@ class Methods:
         health_pb2_grpc.add_HealthServicer_to_server(self._health, made)
 
         async def admit(context: Context) -> None:
-            await serving.caller_of(context, origin_of(context))
+            await serving.caller_of(context, origin_of(context), None)
 
         names = (self.service, reflection.SERVICE_NAME, health.SERVICE_NAME)
         described = GuardedReflection(names, self._pool, admit)
         reflection_pb2_grpc.add_ServerReflectionServicer_to_server(described, made)
+        made.add_generic_rpc_handlers((_UnknownMethods(serving.flows),))
         return made
 
     async def set_ready(self, *, is_ready: bool) -> None:
@@ -140,6 +149,16 @@ class Methods:
         if served.streams:
             return grpc.unary_stream_rpc_method_handler(method.stream)
         return grpc.unary_unary_rpc_method_handler(method.call)
+
+
+class _UnknownMethods(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has no types
+    """The last handler of a server. It counts the calls that gRPC ends with `UNIMPLEMENTED`."""
+
+    def __init__(self, flows: FlowServer) -> None:
+        self._flows = flows
+
+    def service(self, details: grpc.HandlerCallDetails) -> None:
+        self._flows.count_error(None, Code.NOT_FOUND)
 
 
 class _Method:
@@ -174,6 +193,7 @@ class _Method:
                 encode = self._reply_with if call.idempotency_key is None else self._encoded
                 reply = await asyncio.to_thread(encode, value) if is_large(value) else encode(value)
             except Exception as error:  # noqa: BLE001  # also of a serializer of the user's
+                self._flows.count_error(self._served.name, Code.FAILED)
                 answer = Answer(Code.FAILED, error=error)
             else:
                 context.set_trailing_metadata(_trace_metadata(call.span or call.trace))
@@ -183,8 +203,13 @@ class _Method:
 
     async def stream(self, data: bytes, context: Context) -> None:
         """Answer a call of a generator. Its next item is asked for when this one was taken."""
+        is_first = True
 
         async def put(item: Any) -> None:
+            nonlocal is_first
+            if type(item) is Response and not is_first:
+                raise late_response(self._served.name)
+            is_first = False
             reply = self._reply_with(item)
             try:
                 await context.write(reply)
@@ -224,8 +249,9 @@ class _Method:
         call = Call(flow=served.name, version=served.version, origin=origin)
         call.trace, call.baggage = TraceContext.from_headers(metadata), metadata.get("baggage", "")
         if self._serving.authenticator is not None:
-            call.caller = await self._serving.caller_of(context, origin)
+            call.caller = await self._serving.caller_of(context, origin, served.name)
         if metadata.get(SCHEMA_KEY, self._schema) != self._schema:
+            self._flows.count_error(served.name, Code.INVALID_INPUT)
             await context.abort_with_status(rpc_status.to_status(schema_changed(served.name)))
         call.timeout = self._serving.timeout_of(context)
         key = call.idempotency_key = metadata.get("idempotency-key")
@@ -235,6 +261,7 @@ class _Method:
                 raise FlowInputError(served.name, None, reason)
             call.input = self._fields.input_of(self._read(data), is_kept=key is not None)
         except FlowInputError as error:
+            self._flows.count_error(served.name, Code.INVALID_INPUT)
             await _abort(Answer(Code.INVALID_INPUT, error=error), served.name, context, call.trace)
         return call
 
@@ -257,6 +284,8 @@ class _Method:
 
     def _encoded(self, result: Any) -> bytes:
         """Return the reply with a result. Raises `Misfit`."""
+        if type(result) is Response:  # of a call with an idempotency key
+            result = result.value
         message = self._reply.write_only("result", result)
         try:
             return bytes(message.SerializeToString())

@@ -9,14 +9,17 @@ from holon_actors.integrations.http.errors import (
 )
 from holon_actors.integrations.http.server import HttpServer
 from holon_actors.typed_values.files import FileResponse, UploadFile
+from holon_actors.typed_values.responses import Cookie, Response
 
 __all__ = [
+    "Cookie",
     "FileResponse",
     "HttpCallError",
     "HttpCallTimeout",
     "HttpClient",
     "HttpServer",
     "HttpServerUnreachable",
+    "Response",
     "Route",
     "UploadFile",
 ]

@@ -58,7 +58,8 @@ class Shell:
             del body.request  # they refer to each other, and would wait for the garbage collector
         if not self._is_routed and (plain := _PlainResponse.of(given, response)) is not None:
             return plain
-        made = web.Response(status=response.status, headers=response.headers, body=response.body)
+        headers = response.lines() if response.cookies else response.headers
+        made = web.Response(status=response.status, headers=headers, body=response.body or None)
         if "Connection" in response.headers:
             made.force_close()  # the header alone would leave the connection open on this side
         return made
@@ -81,6 +82,8 @@ class _PlainResponse(web.StreamResponse):
         assert isinstance(body, bytes)
         is_plain = response.status == 200 and len(body) < _PLAIN_MAX and "Connection" not in headers
         if not (is_plain and request.keep_alive and request.version == HttpVersion11):
+            return None
+        if response.cookies or response.exposed:  # the flow may have set `Date`, for example
             return None
         lines = [f"{name}: {value}" for name, value in headers.items()]
         if request.method == "HEAD" or not "".join(lines).isprintable():
@@ -151,7 +154,7 @@ class _Body:
 
 
 async def _stream(request: web.Request, response: Response, body: Streamed) -> web.StreamResponse:
-    streaming = web.StreamResponse(status=response.status, headers=response.headers)
+    streaming = web.StreamResponse(status=response.status, headers=response.lines())
     try:
         if "Connection" in response.headers:
             streaming.force_close()

@@ -19,9 +19,11 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import UNTYPED
 from holon_actors.integrations.http.binding import NO_BODY
 from holon_actors.integrations.http.bodies import is_multipart, read_files, value_of, with_digests
+from holon_actors.integrations.http.conditions import READS, unmet_condition
 from holon_actors.integrations.http.content import JSON, Format, format_of, wanted_format
 from holon_actors.integrations.http.downloads import download, from_stored, to_stored
 from holon_actors.integrations.http.events import event_stream
+from holon_actors.integrations.http.flow_headers import has_body, with_settings_of
 from holon_actors.integrations.http.forms import read_path, read_query
 from holon_actors.integrations.http.jobs import (
     JOBS,
@@ -45,6 +47,7 @@ from holon_actors.serving.jobs import JobState
 from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
 
 __all__ = ["FlowApp"]
@@ -52,6 +55,7 @@ __all__ = ["FlowApp"]
 _KEY_MAX = 255
 _NOTHING: Mapping[str, Any] = {}
 _CLOSE = {"Connection": "close"}  # the rest of the body is not read
+_CODES_OF_JOBS = {404: Code.NOT_FOUND, 500: Code.FAILED, 503: Code.OVERLOADED, 504: Code.TIMED_OUT}
 
 _log = logging.getLogger("holon_actors")
 
@@ -72,12 +76,15 @@ class FlowApp:
     async def answer(self, request: Request) -> Response:
         """Return the response to a request. Raises `CallerLeft` if there is nobody to read it."""
         if self._server.jobs is not None and request.path.startswith(JOBS):
-            return await answer_about_job(self._server.jobs, request)
+            response = await answer_about_job(self._server.jobs, request)
+            return self.counted(
+                request, response, _CODES_OF_JOBS.get(response.status, Code.INVALID_INPUT)
+            )
         files = None
         try:
             found = self._routes.find(request.method, request.path, request.raw_path)
             if found is None:
-                return self._without_flow(request)
+                return self.counted(request, self._without_flow(request), Code.NOT_FOUND)
             endpoint, fields = found
             sent = request.headers.get("content-type", "")
             reads = endpoint.binding.is_declared or request.method == "POST"
@@ -85,26 +92,38 @@ class FlowApp:
                 files = ExitStack()
             reading = format_of(sent) if reads and files is None else JSON
             if reading is None:
-                return problem(415, "the body must be application/json or application/msgpack")
+                text = "the body must be application/json or application/msgpack"
+                return self.counted(request, problem(415, text))
             writing = _format_for(endpoint, request.headers.get("accept", ""), reading)
             if writing is None:
-                return problem(
-                    406, "the response can only be application/json or application/msgpack"
-                )
+                text = "the response can only be application/json or application/msgpack"
+                return self.counted(request, problem(406, text))
             call = request.call = self._call_of(endpoint, request)
             call.input = await _input(endpoint, request, fields, reading, files)
             if files is not None and call.idempotency_key is not None:
                 call.key_input = await with_digests(call.input)
             return await self._respond(endpoint, request, call, writing, files)
         except BodyTooLarge as error:
-            return problem(413, str(error), headers=_CLOSE)
+            return self.counted(request, problem(413, str(error), headers=_CLOSE))
         except BodyTooSlow as error:
-            return problem(408, str(error), headers=_CLOSE)
+            return self.counted(request, problem(408, str(error), headers=_CLOSE))
         except ContentError as error:
-            return problem(400, str(error))
+            return self.counted(request, problem(400, str(error)))
         finally:
             if files is not None:
                 files.close()
+
+    def counted(
+        self, request: Request, response: Response, code: Code = Code.INVALID_INPUT
+    ) -> Response:
+        """Count a response for which no flow has run, if it is an error, and return it."""
+        if response.status >= 400:
+            try:
+                found = self._routes.find(request.method, request.path, request.raw_path)
+            except ContentError:
+                found = None
+            self._server.count_error(None if found is None else found[0].served.name, code)
+        return response
 
     def _without_flow(self, request: Request) -> Response:
         methods = self._routes.methods_at(request.path, request.raw_path)
@@ -192,24 +211,35 @@ class FlowApp:
     async def _result(
         self, endpoint: Endpoint, request: Request, writing: Format, results: Any, value: Any
     ) -> Response:
-        if endpoint.status in (204, 205):
-            return Response(status=endpoint.status)
+        settings, status = None, endpoint.status
+        if type(value) is FlowResponse:
+            settings, status, value = value, value.status or status, value.value
+        if status > 200 and not has_body(status, value):
+            response = with_settings_of(settings, Response(status=status))
+            return unmet_condition(request, response) or response
         try:
             if isinstance(value, FileResponse):
-                return download(value, request, endpoint.status)
+                return download(value, request, status, settings)
             if is_large(value):
                 body = await asyncio.to_thread(writing.write, results, value)
             else:
                 body = writing.write(results, value)
         except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
+            self._server.count_error(endpoint.served.name, Code.FAILED)
             return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}
         if endpoint.served.flow.meta.pure:
-            tag = headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
+            headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
             headers["Vary"] = "Accept"
-            if request.method in ("GET", "HEAD") and _is_known(tag, request.headers):
-                return Response(status=304, headers=headers)
-        return Response(status=endpoint.status, headers=headers, body=body)
+        response = Response(status=status, headers=headers, body=body)
+        if settings is not None:
+            if request.method in READS:  # the flow's headers may let a cache keep it
+                headers["Vary"] = "Accept"
+            return unmet_condition(request, with_settings_of(settings, response)) or response
+        asked = request.headers
+        if request.method in READS and ("if-none-match" in asked or "if-match" in asked):
+            return unmet_condition(request, response) or response
+        return response
 
 
 async def _input(
@@ -284,11 +314,3 @@ def _seconds(text: str) -> float:
             return parse_duration(text, "Request-Timeout")
     except ConfigError as error:
         raise ContentError(str(error)) from None
-
-
-def _is_known(tag: str, headers: Mapping[str, str]) -> bool:
-    """Return whether the caller has what the tag stands for."""
-    known = [
-        each.strip().removeprefix("W/") for each in headers.get("if-none-match", "").split(",")
-    ]
-    return tag in known or known == ["*"]

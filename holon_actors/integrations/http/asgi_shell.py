@@ -172,8 +172,8 @@ class _Exchange:
 
     async def _start(self, response: Response, length: int | None = None) -> None:
         headers = [
-            (name.lower().encode("latin-1"), value.encode("latin-1", "replace"))
-            for name, value in response.headers.items()
+            (name.lower().encode("latin-1"), value.encode("utf-8", "replace"))
+            for name, value in (response.lines() if response.cookies else response.headers.items())
             # HTTP/2 forbids this one.
             if name != "Connection" or self._scope.get("http_version", "1.1").startswith("1")
         ]

@@ -141,7 +141,7 @@ class HttpClient(ClosedByBlock):
         """Return the result of a flow, or the bytes of a file. With `again=False` the call is never
         retried. `path` may begin with a method, as in "GET /documents/7". For GET and DELETE,
         `data` is a dict of query fields. For a durable flow it waits for the job, which continues
-        after a timeout.
+        after a timeout. It follows redirects.
 
         Raises `HttpCallError`, `HttpCallTimeout` and `HttpServerUnreachable`.
         """
@@ -153,7 +153,9 @@ class HttpClient(ClosedByBlock):
                 return content
             value = _value_of(path, response.status, response.content_type, content)
             is_job = response.status == 202 and "/jobs/" in response.headers.get("Location", "")
-            return _Job(value) if is_job and isinstance(value, dict) and "id" in value else value
+            # A flow's own `Response` may have this status and such a location too.
+            is_job = is_job and isinstance(value, dict) and value.keys() >= {"id", "flow", "status"}
+            return _Job(value) if is_job else value
 
         request = _Request(path, data, to_seconds("timeout", timeout), idempotency_key, again)
         found = await self._answered(request, read)

@@ -10,9 +10,13 @@ from email.utils import formatdate
 from typing import IO, Any
 from urllib.parse import quote
 
+from holon_actors.integrations.http.conditions import allows_range, unmet_condition
+from holon_actors.integrations.http.flow_headers import with_settings_of
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.problems import problem
 from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.responses import Response as FlowResponse
+from holon_actors.typed_values.responses import with_value
 
 __all__ = ["download", "from_stored", "to_stored"]
 
@@ -28,39 +32,55 @@ def to_stored(file: FileResponse) -> dict[str, Any]:
 
 def from_stored(value: Any) -> Any:
     """Return the file that `to_stored` was given, and any other value as it is."""
+    if type(value) is FlowResponse:
+        return with_value(value, from_stored(value.value))
     match value:
         case {"holon.file/1": [bytes(content), str(content_type), str() | None as filename]}:
             return FileResponse(content, content_type, filename)
     return value
 
 
-def download(file: FileResponse, request: Request, status: int) -> Response:
+def download(
+    file: FileResponse, request: Request, status: int, settings: FlowResponse[Any] | None
+) -> Response:
     """Return the response with a file. Raises `OSError` if its path cannot be read."""
     headers = {"Content-Type": file.content_type, "X-Content-Type-Options": "nosniff"}
     headers["Content-Disposition"] = (
         "inline" if file.filename is None else _disposition(file.filename)
     )
+    response = Response(status=status, headers=headers)
     if file.path is None:
-        return Response(status=status, headers=headers, body=file.read())
+        response.body = file.read()
+        return unmet_condition(request, with_settings_of(settings, response)) or response
     opened = file._open()
     facts = os.fstat(opened.fileno())
-    size, tag = facts.st_size, f'"{facts.st_mtime_ns:x}-{facts.st_size:x}"'
-    modified = formatdate(facts.st_mtime, usegmt=True)
-    headers |= {"Accept-Ranges": "bytes", "ETag": tag, "Last-Modified": modified}
+    headers["Accept-Ranges"] = "bytes"
+    headers["ETag"] = f'"{facts.st_mtime_ns:x}-{facts.st_size:x}"'
+    headers["Last-Modified"] = formatdate(facts.st_mtime, usegmt=True)
+    with_settings_of(settings, response)
+    instead = unmet_condition(request, response) or _fill(response, request, opened, facts.st_size)
+    if instead is not None:
+        opened.close()
+    return instead or response
+
+
+def _fill(response: Response, request: Request, opened: IO[bytes], size: int) -> Response | None:
+    """Make the file, or the range that is asked for, the body. Returns the problem of a range that
+    is outside of the file.
+    """
     start, stop = 0, size
-    is_same = request.headers.get("if-range", tag) in (tag, modified)
     wanted = _range_of(request.headers.get("range", ""), size)
-    if wanted is not None and is_same and request.method == "GET" and status == 200:
-        (start, stop), status = wanted, 206
+    takes_range = request.method == "GET" and response.status == 200
+    if wanted is not None and takes_range and allows_range(request, response.headers):
+        start, stop = wanted
         if start >= stop:
-            opened.close()
             text = f"the range is outside of the file, which has {size} bytes"
             return problem(416, text, headers={"Content-Range": f"bytes */{size}"})
-        headers["Content-Range"] = f"bytes {start}-{stop - 1}/{size}"
-    headers["Content-Length"] = str(stop - start)
-    if request.method == "HEAD":
-        stop = start
-    return Response(status=status, headers=headers, body=_Pieces(opened, start, stop))
+        response.status = 206
+        response.headers["Content-Range"] = f"bytes {start}-{stop - 1}/{size}"
+    response.headers["Content-Length"] = str(stop - start)
+    response.body = _Pieces(opened, start, start if request.method == "HEAD" else stop)
+    return None
 
 
 def _range_of(header: str, size: int) -> tuple[int, int] | None:

@@ -2,7 +2,8 @@
 
 The first item decides the status: an error before it is an ordinary problem. A later error is the
 last event, or the last line, and the stream ends. Server-sent events wait for their first item only
-as long as for any other, and then begin without it.
+as long as for any other, and then begin without it. The first item may be a `Response`, whose
+settings count if the response has not begun.
 """
 
 from __future__ import annotations
@@ -12,9 +13,13 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, Self
 
+from holon_actors.integrations.http.conditions import unmet_condition
+from holon_actors.integrations.http.flow_headers import has_body, with_settings_of
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.routes import Endpoint
 from holon_actors.serving import Answer, Call, Code, FlowServer
+from holon_actors.serving.errors import late_response
+from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.results import ResultEncoder
 
 __all__ = ["event_stream"]
@@ -55,12 +60,21 @@ async def event_stream(
     first = await items.begin()
     if first.code is not Code.OK:
         return problem_of(first)
-    kind = "text/event-stream" if as_events else "application/x-ndjson"
-    headers = {"Content-Type": kind, "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-    if request.method == "HEAD":
+    settings = items.settings
+    status = endpoint.status if settings is None else settings.status or endpoint.status
+    response = Response(status=status)
+    sends_items = settings is None or has_body(status, settings.value)
+    if sends_items:
+        kind = "text/event-stream" if as_events else "application/x-ndjson"
+        response.headers["Content-Type"] = kind
+        response.headers |= {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
+    with_settings_of(settings, response)
+    instead = None if settings is None else unmet_condition(request, response)
+    if sends_items and instead is None and request.method != "HEAD":
+        response.body = items
+    else:
         await items.aclose()
-        return Response(status=endpoint.status, headers=headers)
-    return Response(status=endpoint.status, headers=headers, body=items)
+    return instead or response
 
 
 class _Items:
@@ -74,6 +88,9 @@ class _Items:
         results: ResultEncoder,
         problem_of: Callable[[Answer], Response],
     ) -> None:
+        self.settings: FlowResponse[Any] | None = None  # the first item, if it is one
+        self._flow = call.flow
+        self._is_first = True
         self._frame = frame
         self._results = results
         self._problem_of = problem_of
@@ -87,6 +104,11 @@ class _Items:
 
     async def _put(self, item: Any) -> None:
         """Take an item of the flow. One without a JSON form is an error of the flow."""
+        if type(item) is FlowResponse:
+            if not self._is_first:
+                raise late_response(self._flow)
+            self.settings = item
+        self._is_first = False
         framed = self._frame("item", self._results.json(item))
         while self._item is not None:  # a slow reader holds up the flow
             self._taken.clear()

@@ -44,7 +44,7 @@ def with_cors(
         response = _varied(Response(status=204) if is_preflight else await answer(request))
         response.headers |= {
             "Access-Control-Allow-Origin": origin,
-            "Access-Control-Expose-Headers": _EXPOSED,
+            "Access-Control-Expose-Headers": _exposed(response) if response.exposed else _EXPOSED,
         }
         if credentials:
             response.headers["Access-Control-Allow-Credentials"] = "true"
@@ -58,6 +58,11 @@ def with_cors(
         return response
 
     return shared
+
+
+def _exposed(response: Response) -> str:
+    usual = _EXPOSED.lower().split(", ")
+    return ", ".join([_EXPOSED, *(name for name in response.exposed if name.lower() not in usual)])
 
 
 def _check_named(origins: Collection[str]) -> None:

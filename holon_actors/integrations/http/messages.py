@@ -115,3 +115,9 @@ class Response:
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes | Streamed = b""
     instance: str = ""  # of a problem, for the log
+    cookies: tuple[str, ...] = ()  # each is a line `Set-Cookie` of its own
+    exposed: tuple[str, ...] = ()  # the names of the headers that the flow has set
+
+    def lines(self) -> list[tuple[str, str]]:
+        """Return the headers, with the cookies."""
+        return [*self.headers.items(), *(("Set-Cookie", each) for each in self.cookies)]

@@ -256,7 +256,22 @@ def _responses(endpoint: Endpoint) -> Schema:
     elif endpoint.status not in (204, 205):
         success["content"] = {"application/json": {"schema": schema}}
     stored = {"202": _ACCEPTED} if is_durable(endpoint.served.flow) else {}
-    return {str(endpoint.status): success, **stored, **_errors(_ERRORS)}
+    responses = {str(endpoint.status): success, **stored, **_errors(_ERRORS)}
+    for status, text in endpoint.responses.items():
+        known = responses.get(str(status)) or _further(status, success, schema)
+        responses[str(status)] = known | {"description": text}
+    return responses
+
+
+def _further(status: int, success: Schema, result: Schema) -> Schema:
+    """Describe a status that a route lists in `responses`."""
+    if status >= 400:
+        return dict(_errors({status: ""})[str(status)])
+    if status in (204, 205, 304):
+        return {}
+    if status >= 300:
+        return {"headers": {"Location": {"schema": {"type": "string"}}}}
+    return {"content": success.get("content", {"application/json": {"schema": result}})}
 
 
 def _errors(texts: dict[int, str]) -> Schema:

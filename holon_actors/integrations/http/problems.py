@@ -24,9 +24,11 @@ from holon_actors.errors import (
     PermissionDenied,
     Rejected,
     Unauthenticated,
+    http_settings_of,
     rejection_class,
 )
 from holon_actors.flows import FlowInputError
+from holon_actors.integrations.http.flow_headers import add_headers
 from holon_actors.integrations.http.messages import Response
 from holon_actors.runtime import EngineOverloaded
 from holon_actors.serving import Answer, AuthenticationFailed, Code
@@ -58,6 +60,7 @@ _REJECTIONS = {
     Conflict: 409,
 }
 _OF_ENTITIES = {"timeout": 504, "unavailable": 503, "reused": 422}
+_TITLES = {status.value: status.phrase for status in HTTPStatus}
 _MISFITS_MAX = 20
 _KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)  # what all calls with the same key are told
 
@@ -82,7 +85,7 @@ def problem(
     instance = instance or new_instance()
     content = {
         "type": f"urn:holon:{kind}" if kind else "about:blank",
-        "title": HTTPStatus(status).phrase,
+        "title": _TITLES.get(status, "Client Error"),
         "status": status,
         "detail": detail,
         "instance": instance,
@@ -129,12 +132,15 @@ def problem_of(
     if code in (Code.INVALID_INPUT, Code.REJECTED) and isinstance(error, FlowInputError):
         misfits = (_misfits(each, sent, names, whole) for each in (error, *error.others))
         more["errors"] = [each for found in misfits for each in found][:_MISFITS_MAX]
-    status = _status_of(answer)
+    chosen, of_flow = http_settings_of(error) if code is Code.REJECTED else (None, {})
+    status = chosen or _status_of(answer)
     if status == 503 and key is None:  # a call with the same key would get the same error
         headers.setdefault("Retry-After", str(_spread(1.0)))
     if status == 401:
         headers["WWW-Authenticate"] = "Bearer"
-    return problem(status, detail, kind=code.value, headers=headers, instance=instance, **more)
+    response = problem(status, detail, kind=code.value, headers=headers, instance=instance, **more)
+    add_headers(response, of_flow)
+    return response
 
 
 def _status_of(answer: Answer) -> int:

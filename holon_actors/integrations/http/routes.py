@@ -39,6 +39,7 @@ class Endpoint:
     results: ResultEncoder
     sends_files: bool
     status: int
+    responses: Mapping[int, str]  # descriptions of further statuses
     limits: Limits | None  # None: the server's
     timeout_s: float | None  # the same
 
@@ -64,6 +65,7 @@ class Endpoint:
             results=result_encoder(served.flow),
             sends_files=not served.streams and mentions(result_hint(served.flow), FileResponse),
             status=int(options.status),
+            responses=options.responses or {},
             limits=None if options.max_body is None else Limits(parse_size(options.max_body)),
             timeout_s=None if options.timeout is None else parse_duration(options.timeout),
         )

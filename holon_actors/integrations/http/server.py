@@ -31,7 +31,7 @@ from holon_actors.integrations.http.problems import problem, problem_of
 from holon_actors.integrations.http.proxies import with_proxies
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.runtime import Engine
-from holon_actors.serving import IdempotencyStore, MemoryStore, json_encoding
+from holon_actors.serving import Code, IdempotencyStore, MemoryStore, json_encoding
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.errors import StoreUnavailable
@@ -168,7 +168,7 @@ class HttpServer(FlowServing):
         is_page = request.path in PAGES and not self._routes.has(request.method, request.path)
         response = None
         if self._is_guarded and not (is_page and request.path in OPEN_PAGES):
-            response = await self._refusal(request)
+            response = await self._refusal(request, app)
         if response is None:
             response = await (self._pages.answer(request) if is_page else app.answer(request))
         response.headers[TRACE_ID] = request.trace_id()
@@ -176,11 +176,12 @@ class HttpServer(FlowServing):
             response.headers["Connection"] = "close"  # the next request is for another server
         return response
 
-    async def _refusal(self, request: Request) -> Response | None:
+    async def _refusal(self, request: Request, app: FlowApp) -> Response | None:
         """Note who the caller is, or return the response for one that is not admitted."""
         if self._tokens and not self._tokens.accept(request.headers.get("authorization", "")):
             headers = {"WWW-Authenticate": "Bearer"}
-            return problem(401, "a valid bearer token is required", headers=headers)
+            refusal = problem(401, "a valid bearer token is required", headers=headers)
+            return app.counted(request, refusal, Code.REJECTED)
         if self._authenticator is None:
             return None
         certificate = None if request.certificate is None else request.certificate()
@@ -191,7 +192,8 @@ class HttpServer(FlowServing):
         if isinstance(found, str):
             request.caller = found
             return None
-        return problem_of(found, "authenticate", trace_id=request.trace_id())
+        refusal = problem_of(found, "authenticate", trace_id=request.trace_id())
+        return app.counted(request, refusal, found.code)
 
     async def _metrics_page(self) -> str:
         return self.metrics()

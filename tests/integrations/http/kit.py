@@ -7,6 +7,8 @@ from contextlib import asynccontextmanager
 from typing import Any, NamedTuple
 
 import aiohttp
+import httpx
+import pytest
 from yarl import URL
 
 from holon_actors.integrations.http import HttpServer
@@ -33,3 +35,25 @@ async def serving(flows: Any, **options: Any):
 
         send.server, send.http = server, http
         yield send
+
+
+@pytest.fixture(params=[pytest.param("aiohttp", marks=pytest.mark.system), "asgi"])
+def in_each_shell(request: pytest.FixtureRequest):
+    """`async with in_each_shell(flows) as http` gives an httpx client, with `http.server`."""
+
+    @asynccontextmanager
+    async def connected(flows: Any, **options: Any):
+        server = HttpServer(flows=flows, **options)
+        if request.param == "asgi":
+            transport, address = httpx.ASGITransport(server.asgi), "http://127.0.0.1"
+        else:
+            await server.start()
+            transport, address = httpx.AsyncHTTPTransport(verify=False), server.address
+        try:
+            async with httpx.AsyncClient(transport=transport, base_url=address) as http:
+                http.server = server
+                yield http
+        finally:
+            await server.stop()
+
+    return connected

@@ -1,0 +1,263 @@
+"""Results with an HTTP status, headers and cookies. Only `integrations.http` acts on those."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import KW_ONLY, FrozenInstanceError, astuple, dataclass, field
+from types import UnionType
+from typing import Annotated, Any, Generic, Literal, TypeVar, Union, final, get_args, get_origin
+
+from holon_actors.util.response_headers import ResponseHeaders, check_text, checked_status, is_token
+from holon_actors.util.wire_names import wire_named
+
+__all__ = [
+    "Cookie",
+    "Response",
+    "is_response_hint",
+    "mentions_response",
+    "sent_hint",
+    "settings_of",
+    "with_settings",
+    "with_value",
+    "without_responses",
+]
+
+T_co = TypeVar("T_co", covariant=True)
+
+# RFC 6265, section 4.1.1.
+_VALUE = re.compile(r'("?)[!#-+\--:<-\[\]-~]*\1')
+_PATH = re.compile(r"[ -:<-~]*")
+_LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+_DOMAIN = re.compile(rf"\.?{_LABEL}(?:\.{_LABEL})*")
+_SAFE_IN_URL = "%/:?#[]@!$&'()*+,;="
+
+
+@dataclass(frozen=True)
+class Cookie:
+    """A cookie that a `Response` sets.
+
+    - `value`: ASCII without spaces, commas, semicolons, backslashes and inner quotes. Encode other
+      strings, for example with `urllib.parse.quote`.
+    - `max_age`: its lifetime in seconds. 0 deletes the cookie, and None keeps it until the browser
+      closes.
+    - `path`, `domain`: where the browser sends it. Without `domain`, only to this host.
+    - `secure`: the browser sends it only over HTTPS.
+    - `http_only`: scripts cannot read it.
+    - `same_site`: "lax", "strict", or "none" for requests from other sites, which needs `secure`.
+
+    Raises `ValueError` if the name is not a token, or the value or an attribute violates RFC 6265.
+    """
+
+    name: str
+    value: str = field(repr=False)  # it is often a secret
+    _: KW_ONLY
+    max_age: int | None = None
+    path: str = "/"
+    domain: str | None = None
+    secure: bool = True
+    http_only: bool = True
+    same_site: Literal["lax", "strict", "none"] = "lax"
+
+    def __post_init__(self) -> None:
+        if not is_token(self.name):
+            raise ValueError(f"{self.name!r:.60} is not a valid name of a cookie")
+        if not _matches(_VALUE, self.value):
+            raise ValueError(
+                f"cookie {self.name!r}: the value must be an ASCII string without spaces, commas,"
+                " semicolons, quotes, backslashes and control characters: encode it first"
+            )
+        if self.max_age is not None and (type(self.max_age) is not int or self.max_age < 0):
+            raise self._invalid("max_age", "an integer of at least 0, in seconds")
+        if not _matches(_PATH, self.path):
+            raise self._invalid("path", "ASCII without semicolons and control characters")
+        if self.domain is not None and not _matches(_DOMAIN, self.domain):
+            raise self._invalid("domain", 'a host name such as "example.com"')
+        for flag in ("secure", "http_only"):
+            if type(getattr(self, flag)) is not bool:
+                raise self._invalid(flag, "True or False")
+        if str(self.same_site).lower() not in ("lax", "strict", "none") or not self.same_site:
+            raise self._invalid("same_site", '"lax", "strict" or "none"')
+
+    def _invalid(self, attribute: str, expected: str) -> ValueError:
+        given = getattr(self, attribute)
+        return ValueError(f"cookie {self.name!r}: {attribute}={given!r:.60}: expected {expected}")
+
+
+def _matches(pattern: re.Pattern[str], text: object) -> bool:
+    return isinstance(text, str) and pattern.fullmatch(text) is not None
+
+
+@final
+@wire_named("holon.Response")
+class Response(Generic[T_co]):
+    """A result with the status, headers and cookies of its HTTP response. It is immutable.
+
+    - `value`: what the body has. A flow that is declared `-> Response[T]` sends the fields of `T`.
+      gRPC and consumers send only this.
+    - `status`: from 200 to 399. By default that of the route.
+    - `headers`: strings by name. They replace Holon's own, such as `ETag`.
+    - `cookies`: the `Cookie` objects to set. They make `Cache-Control: no-store` the default.
+
+    Raises `ValueError` for another status, a header's name that is not a token, a control character
+    in its value, and the headers `Content-Length`, `Content-Type`, `Transfer-Encoding`,
+    `Connection`, `Set-Cookie`, `X-Trace-Id` and `Access-Control-*`.
+    """
+
+    __slots__ = ("cookies", "headers", "status", "value")
+    __match_args__ = ("value",)
+
+    value: T_co
+    status: int | None
+    headers: Mapping[str, str]
+    cookies: tuple[Cookie, ...]
+
+    def __init__(
+        self,
+        value: T_co = None,  # type: ignore[assignment]
+        *,
+        status: int | None = None,
+        headers: Mapping[str, str] | None = None,
+        cookies: Iterable[Cookie] = (),
+    ) -> None:
+        if type(value) is Response:
+            raise ValueError("the value of a Response cannot be a Response: pass its .value")
+        keep = object.__setattr__
+        keep(self, "value", value)
+        keep(self, "status", None if status is None else checked_status(status, 200, 399))
+        keep(self, "headers", ResponseHeaders(headers))
+        keep(self, "cookies", _checked_cookies(cookies))
+
+    @staticmethod
+    def redirect(
+        url: str,
+        status: int = 303,
+        *,
+        headers: Mapping[str, str] | None = None,
+        cookies: Iterable[Cookie] = (),
+    ) -> Response[Any]:
+        """Return a response without a body that sends the client to `url`, in which spaces and
+        non-ASCII characters are percent-encoded. `status` is from 300 to 399. Never pass a URL that
+        a caller has chosen.
+        """
+        from urllib.parse import quote  # noqa: PLC0415  # slow to import
+
+        check_text("the URL of a redirect", url)
+        located = {**ResponseHeaders(headers), "Location": quote(url, safe=_SAFE_IN_URL)}
+        return Response(status=checked_status(status, 300, 399), headers=located, cookies=cookies)
+
+    def __init_subclass__(cls) -> None:
+        raise TypeError("Response cannot be subclassed: write a function that returns one")
+
+    def __setattr__(self, name: str, value: object) -> None:
+        raise FrozenInstanceError(f"a Response is immutable: cannot set {name!r}")
+
+    def __delattr__(self, name: str) -> None:
+        raise FrozenInstanceError(f"a Response is immutable: cannot delete {name!r}")
+
+    def __eq__(self, other: object) -> bool:
+        if type(other) is not Response:
+            return NotImplemented
+        return settings_of(self) == settings_of(other) and bool(self.value == other.value)
+
+    def __hash__(self) -> int:
+        return hash((self.value, self.status, self.cookies))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return with_settings, (self.value, settings_of(self))
+
+    def __repr__(self) -> str:
+        names = f"headers={[*self.headers]}, cookies={[each.name for each in self.cookies]}"
+        return f"<Response {self.value!r}, status={self.status}, {names}>"
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: Any) -> Any:
+        from pydantic_core import core_schema  # noqa: PLC0415  # imported for the first hint
+
+        return core_schema.is_instance_schema(cls)
+
+
+def _checked_cookies(cookies: Any) -> tuple[Cookie, ...]:
+    found = tuple(cookies) if isinstance(cookies, Iterable) else None
+    if found is None or not all(isinstance(each, Cookie) for each in found):
+        raise ValueError("cookies must be a list of Cookie objects")
+    return found
+
+
+def with_value(response: Response[Any], value: Any) -> Response[Any]:
+    """Return a response with the same settings and another value."""
+    return Response(
+        value, status=response.status, headers=response.headers, cookies=response.cookies
+    )
+
+
+def settings_of(response: Response[Any]) -> list[Any]:
+    """Return the status, headers and cookies as JSON values. They are stored and sent like this."""
+    cookies = [list(astuple(each)) for each in response.cookies]
+    return [response.status, dict(response.headers), cookies]
+
+
+def with_settings(value: Any, settings: list[Any]) -> Response[Any]:
+    """Return a response with what `settings_of` has returned. Raises `ValueError` if that is
+    invalid.
+    """
+    status, headers, cookies = settings
+    return Response(value, status=status, headers=headers, cookies=map(_cookie_of, cookies))
+
+
+def _cookie_of(parts: list[Any]) -> Cookie:
+    name, value, *attributes = parts
+    names = ("max_age", "path", "domain", "secure", "http_only", "same_site")
+    return Cookie(name, value, **dict(zip(names, attributes, strict=False)))
+
+
+def without_responses(value: Any) -> Any:
+    """Return a result with the value of each `Response` in its lists, tuples and dicts."""
+    if type(value) is Response:
+        return without_responses(value.value)
+    if type(value) is dict:
+        return {key: without_responses(each) for key, each in value.items()}
+    return type(value)(map(without_responses, value)) if type(value) in (list, tuple) else value
+
+
+# --- type hints ---
+
+
+def mentions_response(hint: Any) -> bool:
+    """Return whether a hint has a `Response` at any depth."""
+    hint = _without_alias(hint)
+    return _is_response(hint) or any(map(mentions_response, get_args(hint)))
+
+
+def is_response_hint(hint: Any) -> bool:
+    """Return whether a hint is a `Response`, or a union with one."""
+    hint = _without_alias(hint)
+    if get_origin(hint) in (Union, UnionType, Annotated):
+        return any(map(is_response_hint, get_args(hint)))
+    return _is_response(hint)
+
+
+def sent_hint(hint: Any) -> Any:
+    """Return a hint with `T` in place of each `Response[T]`."""
+    hint = _without_alias(hint)
+    if not mentions_response(hint):
+        return hint
+    origin, arguments = get_origin(hint), tuple(map(sent_hint, get_args(hint)))
+    if _is_response(hint):
+        return arguments[0] if arguments else Any
+    container: Any = Union if origin is UnionType else origin
+    return container[arguments]
+
+
+def _without_alias(hint: Any) -> Any:
+    """Resolve `type Created = Response[Note]`. Other aliases stay, as they may be recursive."""
+    if type(hint).__name__ == "TypeAliasType":
+        with suppress(NameError, RecursionError):  # its value is evaluated only now
+            if is_response_hint(hint.__value__):
+                return hint.__value__
+    return hint
+
+
+def _is_response(hint: Any) -> bool:
+    return hint is Response or get_origin(hint) is Response
