@@ -86,7 +86,8 @@ def _read_msgpack(body: bytes, exact: bool) -> Any:
     try:
         return msgpack.unpackb(body, strict_map_key=False, timestamp=3)
     except Exception as error:  # noqa: BLE001  # it raises errors of many kinds
-        raise ContentError(f"the content is not msgpack: {error!r}") from None
+        reason = str(error) or type(error).__name__  # its repr has the content, secrets too
+        raise ContentError(f"the content is not msgpack: {reason}") from None
 
 
 def _write_json(encoder: ResultEncoder, value: Any) -> bytes:

@@ -20,6 +20,7 @@ from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
 from holon_actors.flows.running import Origin, current_origin
 from holon_actors.flows.schema import ExternalInput
+from holon_actors.flows.secret_input import note_item_flow
 from holon_actors.runtime.call_log import BatchResult
 from holon_actors.runtime.isolation import Placement
 from holon_actors.serving.sent_error import SentError
@@ -70,9 +71,11 @@ def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flo
     # The hops of an engine cannot be sent to a process, and have no part in it.
     apply = placement.apply if placement.is_staged else None
     if not served.is_async:
-        return flow(_each_sync(served, apply, external), name=served.meta.name)
-    width = 1 if served.meta.at_most_once else _largest_batch(served)
-    return flow(_each_async(served, apply, external, width), name=served.meta.name)
+        run = _each_sync(served, apply, external)
+    else:
+        width = 1 if served.meta.at_most_once else _largest_batch(served)
+        run = _each_async(served, apply, external, width)
+    return note_item_flow(flow(run, name=served.meta.name), served)
 
 
 def _largest_batch(served: Flow[Any, Any]) -> int:

@@ -43,6 +43,7 @@ from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.responses import Response
+from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["Methods", "Serving"]
 
@@ -302,7 +303,9 @@ async def _abort(
 ) -> NoReturn:
     metadata = _trace_metadata(trace)
     if answer.code is Code.FAILED:
-        _log.error("flow %r failed (trace %s)", flow, metadata[0][1], exc_info=answer.error)
+        _log.error(
+            "flow %r failed (trace %s)", flow, metadata[0][1], exc_info=exc_info_of(answer.error)
+        )
     status = rpc_status.to_status(status_of(answer, flow))
     await context.abort(status.code, status.details, (*status.trailing_metadata, *metadata))
     raise AssertionError  # `abort` has raised

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Collection
 from holon_actors.errors import ConfigError
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.http.messages import Request, Response
+from holon_actors.integrations.http.routes import RouteTable
 
 __all__ = ["TRACE_ID", "AnswerRequest", "with_access_log", "with_cors"]
 
@@ -83,7 +84,7 @@ def _varied(response: Response) -> Response:
     return response
 
 
-def with_access_log(answer: AnswerRequest) -> AnswerRequest:
+def with_access_log(answer: AnswerRequest, routes: RouteTable) -> AnswerRequest:
     """Log a line for each request: who, what, status, duration, trace, and the instance of a
     problem.
     """
@@ -97,7 +98,11 @@ def with_access_log(answer: AnswerRequest) -> AnswerRequest:
         finally:
             took_ms = 1000 * (clock() - began)
             # `!r` keeps control characters of a path out of the log.
-            what = request.peer or "-", request.method, request.path
+            what = (
+                request.peer or "-",
+                request.method,
+                routes.shown_path(request.path, request.raw_path),
+            )
             ids = request.trace_id(), instance and f" {instance}"
             _log.info("%s %s %r %d %.1f ms trace=%s%s", *what, status, took_ms, *ids)
         return response

@@ -34,6 +34,7 @@ from holon_actors.runtime import EngineOverloaded
 from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
 from holon_actors.serving.errors import StoreUnavailable
+from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["CODES", "code_of", "new_instance", "problem", "problem_of"]
 
@@ -124,7 +125,9 @@ def problem_of(
             if (failure := entity_failure(error)) is not None:
                 detail += f": {failure.detail}"
             if logs:
-                _log.error("%s (%s, trace %s)", detail, instance, trace_id, exc_info=error)
+                _log.error(
+                    "%s (%s, trace %s)", detail, instance, trace_id, exc_info=exc_info_of(error)
+                )
         case Code.CANCELLED:
             detail = f"flow {flow!r} was cancelled, as the server is shutting down"
         case _:

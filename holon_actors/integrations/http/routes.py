@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
 from urllib.parse import unquote
 
@@ -17,6 +18,7 @@ from holon_actors.integrations.http.binding import Binding, mentions
 from holon_actors.integrations.http.body_reading import Limits
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.serving import Catalog, NameNeeded, ServedFlow
+from holon_actors.typed_values.adapters import has_secrets
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.units import parse_duration, parse_size
@@ -124,6 +126,23 @@ class RouteTable:
             if method in each.methods and (fields := each.fields_in(parts)) is not None:
                 return each, fields
         return None if endpoint is None else (endpoint, _NO_FIELDS)
+
+    @cached_property
+    def _with_secret_path(self) -> list[Endpoint]:
+        def has_secret(binding: Binding) -> bool:
+            return any(has_secrets(binding.hints.get(name, Any)) for name in binding.in_path)
+
+        return [each for each in self if has_secret(each.binding)]
+
+    def shown_path(self, path: str, raw_path: str) -> str:
+        """Return a path for the log: the pattern of its route, if a field of that is a secret."""
+        for endpoint in self._with_secret_path:
+            with suppress(ContentError):
+                found = self.find(endpoint.methods[0], path, raw_path)
+                if found is None or found[0] is not endpoint:
+                    continue
+            return endpoint.path
+        return path
 
     def methods_at(self, path: str, raw_path: str) -> list[str]:
         """Return the methods that some flow takes at a path."""

@@ -154,7 +154,9 @@ class HttpServer(FlowServing):
         self._closes_connections = False
         self._pages = Pages(title, version, self._routes, self._is_guarded, self)
         answer = with_cors(self._answer, cors, credentials=cors_credentials)
-        self.answer = _wrapped(answer, access_log, root_path, trusted_proxies)
+        self.answer = _wrapped(
+            answer, self._routes if access_log else None, root_path, trusted_proxies
+        )
         self.asgi = asgi_app(self.answer, self._limits, self._rest, self._start_jobs)
 
     # --- requests ---
@@ -371,10 +373,10 @@ class HttpServer(FlowServing):
 
 
 def _wrapped(
-    answer: AnswerRequest, access_log: bool, root_path: str, proxies: Collection[str]
+    answer: AnswerRequest, logged: RouteTable | None, root_path: str, proxies: Collection[str]
 ) -> AnswerRequest:
-    if access_log:
-        answer = with_access_log(answer)
+    if logged is not None:
+        answer = with_access_log(answer, logged)
     return with_proxies(answer, root_path, proxies) if root_path or proxies else answer
 
 
