@@ -37,7 +37,6 @@ class Timers:
         self._unreadable = unreadable
         self._retention_s = retention_s
         self._spans = spans
-        self._due_spans: dict[int, Head] = {}  # by the row version of the write that takes each
         self._start = keys.TIMERS  # behind the rows that are for other engines
 
     def due_range(self) -> Range:
@@ -59,9 +58,9 @@ class Timers:
         ]
         found = await self._connection.get(wanted, retry_config_errors=True)
         writes = []
-        self._due_spans = due_spans = {}
+        due_spans: dict[int, Head] = {}  # by the row version of the write that takes each
         for at, (job, timers) in enumerate(by_job.items()):
-            writes += await self._writes_for(job, timers, *found[3 * at : 3 * at + 3])
+            writes += await self._writes_for(job, timers, due_spans, *found[3 * at : 3 * at + 3])
         applied = [self._connection.write(write, retry_config_errors=True) for write in writes]
         results = await asyncio.gather(*applied)
         for write, is_applied in zip(writes, results, strict=True):
@@ -85,6 +84,7 @@ class Timers:
         self,
         wanted: tuple[str, bytes],
         timers: list[Row],
+        due_spans: dict[int, Head],
         head_row: Row | None,
         cancellation: Row | None,
         termination: Row | None,
@@ -131,7 +131,7 @@ class Timers:
             job.put(each.key, None)
         write = job.write(connection.new_row_version())
         if has_span:
-            self._due_spans[write.stamp] = head
+            due_spans[write.stamp] = head
         return [write]
 
     def _is_other_engine(self, engine_id: str | None) -> bool:
