@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 
 from holon_actors import flow
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, _traces, announce
+from holon_actors.cli.servers.serving import Announcement, ServingOptions, announce
+from holon_actors.cli.servers.traces import exported_traces
 from holon_actors.integrations.http import HttpClient, HttpServer
 from tests.support.collector import collecting
 
@@ -31,10 +32,11 @@ async def test_traces_go_to_the_collector_until_the_server_ends() -> None:
     with collecting() as collector:
         options = ServingOptions(traces=collector.url, trace_sample=1.0)
         async with (
+            exported_traces(options) as record,
             HttpServer(port=0, flows=[double]) as server,
-            _traces(server, options),
             HttpClient(server.address) as client,
         ):
+            record(server.systems)
             assert await client.call("/double", 2) == 4
     (spans,) = collector.spans.values()
     assert {span.name for span in spans} == {"double"}
