@@ -13,6 +13,7 @@ from types import TracebackType
 from typing import Any, Literal, Self
 
 from holon_actors.actors import ActorSystem
+from holon_actors.durable.admin import record_secret_flows
 from holon_actors.durable.client import JobClient, JobStore
 from holon_actors.durable.connection import DurableSupervisor, current_engine, shared_system
 from holon_actors.durable.entities import (
@@ -200,6 +201,7 @@ class DurableEngine(JobClient):
 
     async def _start_runner(self) -> None:
         await self._open()  # so that a store that cannot be used starts nothing
+        await record_secret_flows(self._jobs.connection, self._registry.catalog)
         system = self._given_system or (self._given_engine and self._given_engine.system)
         self.system = system or await self._parts.enter_async_context(ActorSystem("durable"))
         offer_for_tracing(self.system)

@@ -18,10 +18,12 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import Rejected
 from holon_actors.flows.errors import FlowInputError, failure_path
+from holon_actors.flows.secret_input import masked_input, masked_items
 from holon_actors.runtime.call_counts import INTERVAL_S, INTERVALS, CallCounts
 from holon_actors.runtime.call_samples import HIDDEN, CallSample, input_text
 from holon_actors.runtime.node_timings import SPANS_MAX, NodeTimings, Sampler
 from holon_actors.runtime.trace import Span, Trace
+from holon_actors.util.secret_errors import without_secrets
 
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
@@ -134,21 +136,24 @@ class CallLog:
         if self.watch is not None:
             self.watch.ended(name, took_s, failed=False)
         if isinstance(result, BatchResult):
-            self._add_batch(name, took_s, execution.value.inputs, result)
+            inputs = masked_items(execution.flow, execution.value.inputs)
+            self._add_batch(name, took_s, inputs, result)
             return
         flow = self._flows.get(name)
         if flow is None or now >= flow.ends:
             flow = self._flow(name, now)
         flow.counts.add(took_s)
         if took_s > flow.slow_s[execution.trace is not None]:
-            flow.add_slow(self._sample(name, took_s, execution.value, execution.trace))
+            value = masked_input(execution.flow, execution.value)
+            flow.add_slow(self._sample(name, took_s, value, execution.trace))
 
     def failed(self, execution: Execution[Any], error: BaseException) -> None:
         """Count an execution that has raised an error or timed out."""
         name, took_s = execution.flow.meta.name, self.clock() - execution.timed_from
         if self.watch is not None:
             self.watch.ended(name, took_s, failed=True)
-        self.add(name, took_s, execution.value, error, execution.trace)
+        value = masked_input(execution.flow, execution.value)
+        self.add(name, took_s, value, error, execution.trace)
 
     def _add_batch(self, name: str, took_s: float, inputs: Any, batch: BatchResult) -> None:
         done = len(batch.results)
@@ -247,7 +252,7 @@ class CallLog:
         if error is not None:
             sample.error_type = type(error).__name__
             sample.error = TracebackException.from_exception(
-                error, limit=-_FRAMES_MAX, lookup_lines=False
+                without_secrets(error), limit=-_FRAMES_MAX, lookup_lines=False
             )
         return sample
 

@@ -19,6 +19,7 @@ from typing import Literal, TypeAlias
 
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.random_source import RandomSource
+from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Attributes", "SpanKind", "SpanRecord", "Tracer", "current_tracer", "error_line", "hop"]
@@ -203,7 +204,7 @@ class Tracer:
 def error_line(error: BaseException) -> str:
     """Return the class and the text of an error."""
     try:
-        return f"{type(error).__name__}: {error}"
+        return f"{type(error).__name__}: {without_secrets(error)}"
     except Exception:  # noqa: BLE001  # of the user's `__str__`
         return type(error).__name__
 

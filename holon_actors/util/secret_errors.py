@@ -22,7 +22,7 @@ E = TypeVar("E", bound=BaseException)
 _SCALARS = (str, bytes, int, float)
 _QUOTING = ("value_error", "assertion_error", "union_tag_invalid")  # messages with the input
 _SHORT = 4  # characters; a shorter secret is masked only where it is a word of its own
-_TEXTS_MAX = 1_000  # a message about an input with more is masked as a whole
+_SEARCHES_MAX = 1_000_000  # for one error; its further messages are masked as a whole
 _DEPTH_MAX = 50
 
 
@@ -88,10 +88,18 @@ def _validated_type(error: BaseException) -> SecretType | None:
         return None
     for name, value in trace.tb_frame.f_locals.items():
         if name in ("self", "cls", "__dataclass_self__"):
-            schema = getattr(value, "__pydantic_core_schema__", None)
-            schema = schema or getattr(value, "core_schema", None)
+            schema = _schema_of(value)
             return None if schema is None else secret_type(dict(schema))
     return None
+
+
+def _schema_of(validating: Any) -> Any:
+    """Return the core schema of a model, a dataclass, a `TypeAdapter` or a `validate_call`."""
+    if type(validating).__name__ == "ValidateCallWrapper" and hasattr(validating, "function"):
+        config = {"arbitrary_types_allowed": True}
+        validating = sys.modules["pydantic"].TypeAdapter(validating.function, config=config)
+    schema = getattr(validating, "__pydantic_core_schema__", None)
+    return schema or getattr(validating, "core_schema", None)
 
 
 class _Hidden:
@@ -102,6 +110,7 @@ class _Hidden:
         self._shown = set(shown) - self._hidden
         texts = {text for each in self._hidden for text in _spellings(each) if text}
         self._texts = sorted(texts, key=len, reverse=True)
+        self._searches_left = _SEARCHES_MAX
 
     def input(self, value: Any) -> Any:
         is_shown = isinstance(value, _SCALARS) and (value == "" or value in self._shown)
@@ -111,9 +120,10 @@ class _Hidden:
         return MASK if isinstance(step, str) and step in self._hidden else step
 
     def text(self, text: str) -> str:
-        if len(self._texts) > _TEXTS_MAX:
+        self._searches_left -= len(self._texts)
+        if self._searches_left < 0:
             return MASK
-        for each in self._texts:
+        for each in [each for each in self._texts if each in text]:
             if len(each) >= _SHORT:
                 text = text.replace(each, MASK)
             else:

@@ -15,6 +15,8 @@ from typing import Any, TypeVar
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
+from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.tracebacks import application_frames
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
 __all__ = ["describe", "rebuild", "register_error", "remote_traceback"]
@@ -88,6 +90,7 @@ def describe(error: BaseException) -> list[Any]:
     """Return an exception as a value for the wire: name, type, text, args, attributes and
     traceback. A class with `__holon_sent_as__` is sent as that base class, which older nodes know.
     """
+    error = without_secrets(error)
     cls = vars(type(error)).get("__holon_sent_as__", type(error))
     name = _wire_name(cls)
     args = [_plain(arg) for arg in _args_of(error)[:_FACTS_MAX]] if name is not None else []
@@ -108,7 +111,8 @@ def _traceback_of(error: BaseException) -> str:
     """Return the traceback. A long one loses its middle: the first cause is at its start, and the
     line that raised at its end. A long message does not displace the frames.
     """
-    entries = (_abridged(entry, _ENTRY_CHARS) for entry in traceback.format_exception(error))
+    whole = traceback.format_exception(type(error), error, application_frames(error))
+    entries = (_abridged(entry, _ENTRY_CHARS) for entry in whole)
     return _clean(_abridged("".join(entries), _TRACEBACK_CHARS))
 
 

@@ -18,6 +18,7 @@ from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeli
 from holon_actors.durable.admin.job_views import COUNT_MAX, json_text
 from holon_actors.durable.admin.message_drops import Dropped, MessageNotFound, drop_messages
 from holon_actors.durable.admin.plain_values import Plain, plain_result
+from holon_actors.durable.admin.secret_flows import record_secret_flows
 from holon_actors.durable.entities import JsonMessage, allow_classes_of
 
 __all__ = [
@@ -52,5 +53,6 @@ __all__ = [
     "json_text",
     "plain_result",
     "read_timeline",
+    "record_secret_flows",
     "replay_dead_letters",
 ]

@@ -17,8 +17,15 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.durable.admin.message_checks import INBOXES, Unreadable, find_unreadable
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.entities import Entity, EntityType, HostInfo, Hosts, plain_state, types_of
-from holon_actors.durable.entities.histories import read_events
+from holon_actors.durable.entities import (
+    Entity,
+    EntityType,
+    HostInfo,
+    Hosts,
+    plain_state,
+    read_events,
+    types_of,
+)
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import (
     EMPTY_HEADS,

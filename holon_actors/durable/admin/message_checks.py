@@ -9,7 +9,7 @@ from typing import Literal
 
 from holon_actors.durable.admin.plain_values import plain_message
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.entities.inbox import message_of
+from holon_actors.durable.entities import message_of
 from holon_actors.durable.rows import Name, Reminder, Stored, keys
 from holon_actors.storage.store import Row
 

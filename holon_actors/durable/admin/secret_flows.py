@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from holon_actors.durable.admin.plain_values import Plain, plain_of
-from holon_actors.durable.codec.values import is_validated
+from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import keys
 from holon_actors.flows.secret_input import takes_secrets
-from holon_actors.serving import Catalog
+from holon_actors.serving.catalog import Catalog
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.secret_types import MASK
 
@@ -38,4 +38,8 @@ async def read_secret_flows(connection: StoreConnection) -> frozenset[str]:
 
 def shown_input(data: bytes, flow: str, secret_flows: Collection[str]) -> Plain:
     """Return the stored input of a job, or a mask if it may have a secret."""
-    return Plain(None, MASK) if flow in secret_flows and not is_validated(data) else plain_of(data)
+    return (
+        Plain(None, MASK)
+        if flow in secret_flows and not values.is_validated(data)
+        else plain_of(data)
+    )

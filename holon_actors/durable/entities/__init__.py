@@ -2,7 +2,9 @@
 
 from holon_actors.durable.entities.engine_part import Entities
 from holon_actors.durable.entities.entity import Entity, JobUpdate
+from holon_actors.durable.entities.histories import read_events
 from holon_actors.durable.entities.host import EntityHost, types_of
+from holon_actors.durable.entities.inbox import message_of
 from holon_actors.durable.entities.json_messages import JsonMessage
 from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.refs import (
@@ -15,6 +17,7 @@ from holon_actors.durable.entities.refs import (
 from holon_actors.durable.entities.router import client_system
 from holon_actors.durable.entities.sends import start_send_of_task
 from holon_actors.durable.entities.states import EntityType, allow_classes_of, plain_state
+from holon_actors.durable.entities.write_buffer import WriteBuffer
 
 __all__ = [
     "ASK_TIMEOUT_S",
@@ -27,11 +30,14 @@ __all__ = [
     "Hosts",
     "JobUpdate",
     "JsonMessage",
+    "WriteBuffer",
     "allow_classes_of",
     "bound_ref",
     "client_system",
     "load_with_refs",
+    "message_of",
     "plain_state",
+    "read_events",
     "refs_in",
     "start_send_of_task",
     "types_of",

@@ -16,6 +16,7 @@
     e ENGINE                          leases
     g STEP NUMBER                     the slots of `global_concurrency`
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
+    v s FLOW                          the flows that take secrets
     c NAME                            schedules
 
 Capital letters are for entities, see `entity_layouts`. A long string is shortened in a key, so a

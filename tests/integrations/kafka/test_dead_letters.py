@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import time
 from collections import Counter
 from typing import Any
@@ -15,8 +16,10 @@ from click.testing import CliRunner
 from holon_actors import flow
 from holon_actors.cli.main import cli
 from holon_actors.integrations.kafka import KafkaDeadLetters, KafkaRunner
+from holon_actors.util.secret_types import MASK
 from tests.integrations.dead_letters import dlq, listed
 from tests.integrations.kafka.conftest import Topics
+from tests.promises.secret_flows import NO_USER, SECRET, fails
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(300)  # the first test waits for the broker
@@ -142,3 +145,16 @@ async def test_records_without_a_value_become_letters_with_or_without_a_key(
         await topics.until_committed(topic, topic, 2)
     found = {record.key: record.value for record in await topics.read(dead)}
     assert found == {None: b"", b"gone": None}
+
+
+async def test_a_letter_is_shown_without_its_secrets(topics: Topics) -> None:
+    name = f"logins-{uuid4().hex[:6]}"
+    await topics.make(name, f"{name}.dead", partitions=1)
+    await topics.fill(name, json.dumps(NO_USER).encode())
+    settings: dict[str, Any] = {"topic": name, "group": name, "dlq": f"{name}.dead"}
+    async with KafkaRunner(flow=fails, bootstrap=topics.bootstrap, **settings) as runner:
+        await until(lambda: runner.counts["dead"] == 1)
+    place = ["--kafka", topics.bootstrap, *(f"--{key}={each}" for key, each in settings.items())]
+    (letter,) = await asyncio.to_thread(dlq, "list", place)
+    assert (json.loads(letter["value"]), letter["headers"]) == ({"password": MASK}, {})
+    assert SECRET not in repr(letter)

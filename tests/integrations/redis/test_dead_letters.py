@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import pty
 import signal
@@ -19,7 +20,9 @@ from holon_actors import flow
 from holon_actors.cli.main import cli
 from holon_actors.integrations.consuming.letters import LetterNotFound
 from holon_actors.integrations.redis import RedisDeadLetters, RedisStreamConsumer
+from holon_actors.util.secret_types import MASK
 from tests.integrations.dead_letters import dlq, listed
+from tests.promises.secret_flows import NO_USER, SECRET, WHOLE, Login
 from tests.support.waiting import until
 
 
@@ -157,3 +160,28 @@ async def test_letters_are_dropped_on_a_terminal_only_after_a_yes_that_no_signal
 def test_a_stream_that_takes_its_own_letters_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
     RedisStreamConsumer(url="redis://127.0.0.1:1", stream="in", group="g", flow=str, dlq="in")
     assert "dlq='in' is the source itself" in caplog.text
+
+
+async def test_a_letter_is_shown_without_its_secrets_and_replayed_with_them(
+    client: Redis, redis_url: str
+) -> None:
+    passwords = list[str]()
+
+    @flow
+    def log_in(form: Login) -> None:
+        passwords.append(form.password.get_secret_value())
+        raise RuntimeError("no account")
+
+    for data in (json.dumps(WHOLE), json.dumps(NO_USER), json.dumps(WHOLE)[:-1]):
+        await client.xadd("logins", {"data": data})
+    place = ["--redis", redis_url, "--stream", "logins", "--group", "a", "--dlq", "logins.dead"]
+    settings: dict[str, Any] = {"stream": "logins", "group": "a", "dlq": "logins.dead"}
+    async with RedisStreamConsumer(url=redis_url, flow=log_in, max_attempts=1, **settings) as made:
+        await until(lambda: made.counts["dead"] == 3)
+        letters = await asyncio.to_thread(dlq, "list", place)
+        await asyncio.to_thread(dlq, "replay", place)
+        await until(lambda: made.counts["dead"] == 6)
+    masked = {json.dumps(each | {"password": MASK}) for each in (WHOLE, NO_USER)}
+    assert {letter["value"] for letter in letters} == {*masked, MASK}
+    assert SECRET not in repr(await asyncio.to_thread(dlq, "list", place))
+    assert passwords == [SECRET, SECRET]
