@@ -2,12 +2,15 @@
 
 import asyncio
 import io
+import math
 from contextlib import redirect_stderr
+from types import SimpleNamespace
 
 import pytest
 
 from holon_actors.cli.output import progress
-from holon_actors.cli.output.progress import progress_bar
+from holon_actors.cli.output.progress import job_progress, progress_bar
+from holon_actors.util.progress_values import shown_progress
 
 
 class Terminal(io.StringIO):
@@ -78,3 +81,51 @@ async def test_steps_that_are_counted_elsewhere_are_shown_once_their_number_is_k
         bar.update(4, 10)
     assert "4/10" in terminal.getvalue()
     assert "3/" not in terminal.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("value", "fraction", "words"),
+    [
+        (None, None, ""),
+        (0, 0.0, "0%"),
+        (0.29, 0.29, "29%"),
+        (0.999, 0.999, "99%"),
+        (1, 1.0, "100%"),
+        ({"done": 3, "total": 12, "message": "a.txt"}, 0.25, "3/12 a.txt"),
+        ({"done": 1.5, "total": 3.0, "message": None}, 0.5, "1.5/3"),
+        ({"done": 5, "total": 4}, 1.0, "5/4"),
+        ({"done": 0, "total": 0}, 0.0, "0/0"),
+        (SimpleNamespace(done=1, total=2), 0.5, "1/2"),
+        ("reading", None, "reading"),
+        (17, None, "17"),
+        (-0.5, None, "-0.5"),
+        (True, None, "true"),
+        (math.nan, None, "NaN"),
+        ({"done": 3, "total": None}, None, '{"done": 3, "total": null}'),
+        ({"done": 3, "total": math.inf}, None, '{"done": 3, "total": Infinity}'),
+        ({"done": 10**600, "total": 1}, None, '{"done": 1' + "0" * 487 + "..."),
+        ({1}, None, "{1}"),
+    ],
+    ids=lambda each: str(each)[:20],
+)
+def test_a_fraction_or_done_and_total_is_a_bar_and_any_other_value_is_text(value, fraction, words):
+    shown = shown_progress(value)
+    assert (shown.fraction, str(shown)) == (fraction, words)
+
+
+@pytest.mark.parametrize("has_bar", [True, False])
+async def test_a_long_message_with_escape_sequences_is_one_line_of_text(monkeypatch, has_bar):
+    monkeypatch.setenv("COLUMNS", "70")
+    message = "[red]\x1b]0;title\x07\n\x9b2J" + "宽" * 300
+    with redirect_stderr(Terminal()) as terminal, progress_bar("\x1b[2Jjob") as bar:
+        bar.report({"done": 1, "total": 2, "message": message} if has_bar else message)
+        bar.show()
+    drawn = terminal.getvalue()
+    assert "[red]\\x1b]0;title\\x07 \\x9b2J" in drawn
+    assert ("━" in drawn, drawn.count("\n")) == (has_bar, 1)
+    assert not [each for each in ("\x1b]", "\x07", "\x9b", "\x1b[2J") if each in drawn]
+
+
+async def test_the_progress_of_a_job_is_not_read_without_a_terminal():
+    with job_progress("job", pytest.fail):
+        await asyncio.sleep(0)

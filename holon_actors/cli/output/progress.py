@@ -7,16 +7,25 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.cli.output.reporting import printable
+from holon_actors.errors import HolonError
+from holon_actors.util.progress_values import shown_progress
 
 if TYPE_CHECKING:
-    from rich.progress import Progress, TaskID
+    from rich.console import Console, RenderableType
+    from rich.live import Live
 
-__all__ = ["ProgressBar", "progress_bar"]
+__all__ = ["ProgressBar", "job_progress", "progress_bar"]
 
 PATIENCE_S = 1.0
+POLL_S = 0.25
+
+_BAR_WIDTH = 40  # cells, at most
 
 
 @contextmanager
@@ -37,59 +46,86 @@ def progress_bar(title: str, total: int | None = None) -> Iterator[ProgressBar]:
         bar.hide()
 
 
+@contextmanager
+def job_progress(title: str, read: Callable[[], Awaitable[Any]]) -> Iterator[None]:
+    """Show the progress of a job while the block runs. `read` returns its latest value, and is
+    called only on a terminal.
+    """
+    if not sys.stderr.isatty():
+        yield
+        return
+    with progress_bar(title) as bar:
+        polling = asyncio.create_task(_poll(read, bar))
+        try:
+            yield
+        finally:
+            polling.cancel()
+
+
+async def _poll(read: Callable[[], Awaitable[Any]], bar: ProgressBar) -> None:
+    while True:
+        with suppress(HolonError):  # the block that waits for the job reports it
+            bar.report(await read())
+        await asyncio.sleep(POLL_S)
+
+
 class ProgressBar:
-    """A progress bar, which may not be on the screen yet; `advance` works either way."""
+    """A progress bar, which may not be on the screen yet; its methods work either way."""
 
     def __init__(self, title: str, total: int | None) -> None:
-        self._title = title
-        self._total = total
+        self._title = printable(title)
         self._done = 0
-        self._display: Progress | None = None
-        self._row: TaskID | None = None
+        self._total = total
+        self._value: Any = None
+        self._display: Live | None = None
+        self.update(0, total)
 
     def advance(self) -> None:
         """Count a finished step."""
-        self._done += 1
-        self._draw()
+        self.update(self._done + 1, self._total)
 
     def update(self, done: int, total: int | None) -> None:
         """Take in how many steps are done, and how many there are, if that is known."""
         self._done, self._total = done, total
-        self._draw()
+        self.report(None if total is None else {"done": done, "total": total})
 
-    def _draw(self) -> None:
-        if self._display is not None and self._row is not None:
-            self._display.update(
-                self._row, completed=self._done, total=self._total, steps=self._steps
-            )
-
-    @property
-    def _steps(self) -> str:
-        return "" if self._total is None else f"{self._done}/{self._total}"
+    def report(self, value: Any) -> None:
+        """Take in a value of `flows.set_progress`."""
+        self._value = value
 
     def show(self) -> None:
         """Draw the bar, and keep it moving from a thread of its own."""
         from rich.console import Console  # noqa: PLC0415 - not for quick runs
-        from rich.progress import (  # noqa: PLC0415
-            BarColumn,
-            Progress,
-            TextColumn,
-            TimeElapsedColumn,
-        )
+        from rich.live import Live  # noqa: PLC0415
 
-        self._display = Progress(
-            TextColumn("{task.description}", markup=False),
-            BarColumn(),
-            TextColumn("{task.fields[steps]}"),
-            TimeElapsedColumn(),
-            console=Console(stderr=True),
+        console = Console(stderr=True)
+        started_s = console.get_time()
+        self._display = Live(
+            console=console,
+            get_renderable=lambda: self._line(console, console.get_time() - started_s),
+            refresh_per_second=10,
             transient=True,
             redirect_stdout=False,
         )
-        self._row = self._display.add_task(
-            self._title, total=self._total, completed=self._done, steps=self._steps
-        )
-        self._display.start()
+        self._display.start(refresh=True)
+
+    def _line(self, console: Console, elapsed_s: float) -> RenderableType:
+        """Return one line. The message comes last, and is cut off at the edge of the terminal."""
+        from rich.progress_bar import ProgressBar as Bar  # noqa: PLC0415 - as above
+        from rich.text import Text  # noqa: PLC0415
+
+        shown = shown_progress(self._value)
+        line = Text(f"{self._title} ", no_wrap=True, overflow="ellipsis")
+        if shown.fraction is not None or not shown.text:
+            total = None if shown.fraction is None else 1.0
+            width = min(_BAR_WIDTH, console.width // 4)
+            for segment in console.render(Bar(total, shown.fraction or 0.0, width)):
+                line.append(segment.text, segment.style)
+            line.pad_right(len(self._title) + 2 + width - len(line))
+        parts = (shown.amount, str(timedelta(seconds=int(elapsed_s))), printable(shown.text))
+        line.append(" ".join(filter(None, parts)))
+        line.truncate(console.width, overflow="ellipsis")
+        return line
 
     def hide(self) -> None:
         """Remove the bar from the screen, if it is there."""
