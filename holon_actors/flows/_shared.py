@@ -24,6 +24,7 @@ from holon_actors.flows.running import (
     current_execution,
     current_origin,
     current_step,
+    earlier_attempts,
     shared_step,
 )
 from holon_actors.trace_context import current_trace
@@ -94,6 +95,8 @@ def start_for(
     step = shared_step([caller.get(current_step) for caller in callers], open_ended=open_ended)
     if step is not None:
         context.run(current_step.set, step)
+    if earlier := max(caller.get(earlier_attempts, 0) for caller in callers):
+        context.run(earlier_attempts.set, earlier)
     executions = [caller.get(current_execution) for caller in callers]
     return asyncio.get_running_loop().create_task(
         HoldingExits(_run(work, executions, open_ended)), context=context

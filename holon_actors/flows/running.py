@@ -26,6 +26,7 @@ __all__ = [
     "current_execution",
     "current_origin",
     "current_step",
+    "earlier_attempts",
     "idempotency_key",
     "shared_step",
 ]
@@ -47,6 +48,7 @@ class StepInfo(NamedTuple):
     job_id: str  # empty in a run that several jobs may share
     key: str | None  # the idempotency key of the step; None in the durable function itself
     job_key: str | None = None
+    attempt: int = 1  # the recorded starts of the step, with this one
 
 
 NO_ORIGIN = Origin({})
@@ -59,6 +61,8 @@ current_execution: ContextVar[Any] = ContextVar("holon_current_execution", defau
 current_caller: ContextVar[str | None] = ContextVar("holon_caller", default=None)
 current_origin: ContextVar[Origin] = ContextVar("holon_origin", default=NO_ORIGIN)
 current_step: ContextVar[StepInfo | None] = ContextVar("holon_step", default=None)
+# The attempts before the running one that `StepInfo.attempt` does not count.
+earlier_attempts: ContextVar[int] = ContextVar("holon_earlier_attempts", default=0)
 
 
 @wire_named("holon.CallInfo")
@@ -70,6 +74,15 @@ class CallInfo:
     _origin: Origin = field(default=NO_ORIGIN, repr=False)
     _job_id: str | None = field(default=None, repr=False)
     _job_key: str | None = field(default=None, repr=False)
+    _attempt: int = field(default=1, repr=False)
+
+    @property
+    def attempt(self) -> int:
+        """How often the running step has started, from 1: through retries and, in a job of a store,
+        through crashes and resumes. Without a store, all stages within a `retry` get the number of
+        its attempt.
+        """
+        return self._attempt
 
     @property
     def job_id(self) -> str | None:
@@ -127,8 +140,10 @@ class CallInfo:
 def current_call() -> CallInfo:
     """Return what is known about the running call. It works in any stage and isolation."""
     step, origin = current_step.get(), current_origin.get()
-    job_id = origin.job_id if step is None else step.job_id or None
-    return CallInfo(current_caller.get(), origin, job_id, None if step is None else step.job_key)
+    caller, earlier = current_caller.get(), earlier_attempts.get()
+    if step is None:
+        return CallInfo(caller, origin, origin.job_id, None, earlier + 1)
+    return CallInfo(caller, origin, step.job_id or None, step.job_key, earlier + step.attempt)
 
 
 def idempotency_key() -> str:
@@ -169,6 +184,7 @@ def shared_step(steps: Sequence[StepInfo | None], *, open_ended: bool = False) -
         jobs.pop() if len(jobs) == 1 else "",
         sha256(keys.encode()).hexdigest()[:32],
         job_keys.pop() if len(job_keys) == 1 else None,
+        max(1 if step is None else step.attempt for step in steps),
     )
 
 

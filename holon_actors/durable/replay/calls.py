@@ -154,6 +154,8 @@ class Place(NamedTuple):
     task_sets: tuple[set[object], ...] = ()  # for each loop around it, the tasks started in it
     is_shielded: bool = False  # by `flows.shield`
     late_attempt: str = ""  # a part of the scope of records, but not of idempotency keys
+    is_retried: bool = False  # a `retry` is around it, also outside of a loop
+    earlier_loops: int = 0  # how often such retries have run the loops around it before
 
 
 current_place: ContextVar[Place] = ContextVar("holon_job_place")

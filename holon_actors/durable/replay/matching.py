@@ -12,13 +12,14 @@ effects again, except those that are exempt.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import partial
 from heapq import heappop, heappush
 from typing import NamedTuple
 
 from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call
 from holon_actors.durable.replay.sleeps import AddedSleeps, past_removed_sleeps
+from holon_actors.durable.replay.starts import Starts
 from holon_actors.durable.rows import Record
 
 __all__ = ["Decision", "Pause", "Replay", "Start"]
@@ -53,6 +54,7 @@ class Replay:
     def __init__(self, records: Iterable[Record], *, is_forced: bool = False) -> None:
         self.records = {record.seq: record for record in records}
         self.exempted: list[Record] = []  # for the caller to take and store
+        self.starts = Starts()
         self._is_forced = is_forced
         every = self.records.values()
         self._last = max(
@@ -102,6 +104,14 @@ class Replay:
     def has_running_calls(self) -> bool:
         """True if a call has started, and has not finished."""
         return bool(self._running)
+
+    def attempt_of(self, call: Call) -> int:
+        """Return the number of a step's attempt, whose start is in its record."""
+        record = call.record
+        assert record is not None
+        if not call.place.is_retried:
+            return record.attempts
+        return max(self.starts.of(record), call.place.earlier_loops + record.attempts)
 
     # --- what the code does ---
 
@@ -179,6 +189,13 @@ class Replay:
         """Forget a record."""
         for records in (self.records, self._unrequested, self._by_loop.get(record.loop, {})):
             records.pop(record.seq, None)
+        self.starts.remove(record)
+
+    def with_iteration(self, record: Record) -> Iterator[Record]:
+        """Yield a record, and for a loop also those within it."""
+        yield record
+        for each in self._by_loop.get(record.seq, {}).values():
+            yield from self.with_iteration(each)
 
     def finish_iteration(self, loop: Record) -> list[Record]:
         """Forget the records of a loop's current iteration, and return them."""

@@ -26,7 +26,7 @@ from holon_actors.flows.context import context_variable
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
-from holon_actors.flows.running import StepInfo, current_caller, current_step
+from holon_actors.flows.running import StepInfo, current_caller, current_step, earlier_attempts
 from holon_actors.flows.wiring import note_path
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.asyncio_private import running_loop
@@ -108,6 +108,7 @@ class Program(Recorder):
         current_caller.set(head.caller)
         current_trace.set(None if head.span is None else _trace_of(head.span, given))
         current_step.set(StepInfo(head.id, None, head.key))
+        earlier_attempts.set(0)
         current_place.set(Place(self, head.nonce.hex()))
         active_probe.set(self)
         return await self._call(flow, value, is_job=True)
@@ -268,6 +269,8 @@ class Program(Recorder):
         call.watches = tuple(watch for watch in place.watches if not watch.has_lost)
         if kind in ("step", "child"):
             call.context = copy_context()
+            if place.is_retried:  # the records count the attempts of a step
+                call.context.run(earlier_attempts.set, 0)
         if record is None:
             self.replay.number(call)
             call.key = _key_of(call)
@@ -287,8 +290,11 @@ class Program(Recorder):
     def withdraw(self, call: Call) -> None:
         """Stop waiting for a call, unless it has its result."""
         call.future.cancel()
-        if call.place.attempts is not None and call.record is not None:
-            call.place.attempts.note(call.record)
+        if call.place.is_retried and call.record is not None:
+            if call.place.attempts is not None:
+                call.place.attempts.note(call.record)
+            if call.record.seq in self.replay.records:
+                self.replay.starts.add(call.record)
         if self._loop.is_unwinding or running_loop() is not self._loop:
             return
         if call.future.cancelled():
