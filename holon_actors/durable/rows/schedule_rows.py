@@ -1,0 +1,112 @@
+"""The rows of the schedules that `put_schedule` stores, and the writes that change them.
+
+    r NAME                a schedule, or the reservation of its name
+    y d FLOW TIME NAME    when an engine with that flow next has to look at it
+    y i NAME              its input
+
+The schedule's row guards every write of the others, and of its jobs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import astuple, dataclass, field, replace
+
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.job_rows import expiry_of
+from holon_actors.durable.rows.layouts import pack, unpack
+from holon_actors.durable.rows.schedule_layouts import ScheduleRow
+from holon_actors.durable.rows.schedule_times import SECOND
+from holon_actors.storage.store import ABSENT, Row, Write
+
+STORED = b"r"
+DUE = b"yd"
+
+_RESERVED_S = 60.0
+
+
+@dataclass(slots=True)
+class StoredSchedule(ScheduleRow):
+    """A schedule that any engine with its flow fires."""
+
+    catchup: str = "latest"
+    overlap: bool = False
+    timeout_s: float | None = None
+    key: str | None = None
+    tags: list[str] = field(default_factory=list)
+    input_hash: bytes | None = None  # None if the input is the scheduled time
+    input_size: int = 0
+    check_at: int | None = None  # the time of its row under `DUE`; None if no time is left
+
+    def is_defined_as(self, other: StoredSchedule) -> bool:
+        """Return whether two schedules differ only in how far they have come."""
+        progress = {"decided": 0, "last": None, "missed": 0, "check_at": None}
+        return astuple(replace(self, **progress)) == astuple(replace(other, **progress))  # type: ignore[arg-type]
+
+    @property
+    def due_keys(self) -> list[bytes]:
+        """The key of its row under `DUE`, if it has one."""
+        if self.check_at is None:
+            return []
+        return [due_prefix(self.flow) + keys.number(self.check_at) + keys.text(self.name)]
+
+
+def stored_key(name: str) -> bytes:
+    """Return the key of a stored schedule's row."""
+    return STORED + keys.text(name)
+
+
+def input_key(name: str) -> bytes:
+    """Return the key of a stored schedule's input."""
+    return b"yi" + keys.text(name)
+
+
+def due_prefix(flow: str) -> bytes:
+    """Return the prefix of the rows by which engines find the due schedules of a flow."""
+    return DUE + keys.text(flow)
+
+
+def schedule_in(row: Row | None) -> StoredSchedule | None:
+    """Return the schedule in a row under `STORED`, or None if there is none or a reservation."""
+    if row is None or unpack(row.value)[:1] == [None]:
+        return None
+    return StoredSchedule.of(row.value)
+
+
+def _dependent_keys(row: Row | None) -> list[bytes]:
+    """Return the keys that go when a row under `STORED` is replaced, apart from its input."""
+    if row is None:
+        return []
+    schedule = schedule_in(row)
+    return [unpack(row.value)[1]] if schedule is None else schedule.due_keys
+
+
+def reservation(name: str, found: Row | None, now: int, row_version: int) -> Write:
+    """Return the first of the two writes that create a schedule. A single one would expect that
+    there is no row, so a late copy of it could bring back a schedule that has been deleted since.
+    """
+    key = stored_key(name)
+    expiry = expiry_of(key, now / SECOND + _RESERVED_S)
+    expected = ABSENT if found is None else found.stamp
+    outdated = [each for each in _dependent_keys(found) if each != expiry[0]]
+    return Write(key, expected, row_version, pack(None, expiry[0]), [expiry], outdated)
+
+
+def change(
+    found: Row,
+    new: StoredSchedule,
+    row_version: int,
+    puts: Sequence[tuple[bytes, bytes]] = (),
+    deletes: Sequence[bytes] = (),
+) -> Write:
+    """Return the write that replaces a schedule or a reservation, with further changes."""
+    due_keys = new.due_keys
+    outdated = [key for key in _dependent_keys(found) if key not in due_keys]
+    all_puts = [*puts, *((key, pack(new.name)) for key in due_keys)]
+    return Write(found.key, found.stamp, row_version, new.packed(), all_puts, [*outdated, *deletes])
+
+
+def deletion(name: str, found: Row, row_version: int, deletes: Sequence[bytes] = ()) -> Write:
+    """Return the write that deletes a schedule or a reservation, and further rows."""
+    all_deletes = [*_dependent_keys(found), input_key(name), *deletes]
+    return Write(found.key, found.stamp, row_version, None, (), all_deletes)
