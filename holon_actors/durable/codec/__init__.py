@@ -1,10 +1,11 @@
 """Converts values, errors and inputs to the bytes in a store, and computes their digests."""
 
-from holon_actors.durable.codec import values
+from holon_actors.durable.codec import output_values, values
 from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.codec.digests import input_digest, value_digest
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.job_input import encode_input
+from holon_actors.durable.codec.output_values import OutputCodec
 from holon_actors.durable.codec.stored_errors import (
     dump_error,
     error_text,
@@ -15,6 +16,7 @@ from holon_actors.durable.codec.values import ValueTooLarge
 
 __all__ = [
     "Histories",
+    "OutputCodec",
     "ValueTooLarge",
     "dump_error",
     "encode_input",
@@ -23,6 +25,7 @@ __all__ = [
     "input_digest",
     "load_error",
     "names_in",
+    "output_values",
     "value_digest",
     "values",
 ]

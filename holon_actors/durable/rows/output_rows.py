@@ -1,0 +1,214 @@
+"""The rows with the output and the progress of a job, and the values that wait to be written.
+
+    j ID hs         `OutputState`
+    j ID s LAST     a chunk: adjacent values of the output, under the id of the last one
+    j ID p          the progress
+
+The job's row guards them, and 0.2.0 deletes them with the job. The state lies between the job's row
+and its input, so that one range has it with either of them. It is not in the job's row, because
+0.2.0 would drop it there. Ids count from 1 and have no gaps.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from holon_actors.durable.codec import output_values
+from holon_actors.durable.rows import keys
+from holon_actors.durable.rows.layouts import Layout, pack, unpack
+from holon_actors.storage.store import Range, Row
+
+__all__ = [
+    "OutputBuffer",
+    "OutputState",
+    "Source",
+    "StoredOutput",
+    "chunks_after",
+    "outputs_in",
+    "progress_key",
+    "state_key",
+]
+
+BACKLOG_BYTES = 8 << 20  # beyond which steps wait for the store, if they can
+_WRITE_BYTES = 12 << 20  # more than that, so that such steps do not delay the writes of records
+_CHUNK_BYTES = 64 << 10  # a chunk ends with the value that reaches it
+_OVERHEAD_BYTES = 64  # of a value in memory
+
+
+class Source(NamedTuple):
+    """The attempt of a step that has emitted a value. A durable function has no `step`."""
+
+    step: str | None
+    attempt: int
+
+
+class StoredOutput(NamedTuple):
+    """A value of a job's output, before it is decoded."""
+
+    id: int
+    data: bytes
+    step: str | None
+    attempt: int
+
+
+@dataclass(slots=True)
+class OutputState(Layout):
+    """How much output a job has, and which calls of its durable function a replay must skip: all
+    before the result with the number `order`, and the first `calls` after it.
+    """
+
+    count: int = 0  # the last id
+    size: int = 0  # in bytes
+    order: int = 0
+    calls: int = 0
+
+
+def state_key(job_id: str) -> bytes:
+    """Return the key of a job's `OutputState`."""
+    return keys.job(job_id) + b"hs"
+
+
+def progress_key(job_id: str) -> bytes:
+    """Return the key of a job's progress."""
+    return keys.job(job_id) + b"p"
+
+
+def _chunks(job_id: str) -> bytes:
+    return keys.job(job_id) + b"s"
+
+
+def chunks_after(job_id: str, after: int, limit: int) -> Range:
+    """Return the range of the chunks that have ids above `after`."""
+    prefix = _chunks(job_id)
+    return Range(prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), limit)
+
+
+def outputs_in(chunk: Row) -> list[StoredOutput]:
+    """Return the values of a chunk."""
+    runs = unpack(chunk.value)
+    values = [(data, step, attempt) for step, attempt, run in runs for data in run]
+    first = int.from_bytes(chunk.key[-8:], "big") - len(values) + 1
+    return [StoredOutput(at, *value) for at, value in enumerate(values, first)]
+
+
+class OutputBuffer:
+    """The values of one job that are not written yet. A value gets its id when it is taken.
+
+    Rules for the writes of the job:
+
+    - One with records has all values, so none is stored later than the result of its step, and a
+      replay that skips a finished iteration loses none.
+    - If that would be too large, writes with only the values of steps come first. Those of the
+      durable function stay, as they must not be stored before the results that they follow from.
+    """
+
+    def __init__(self, job_id: str, state: OutputState) -> None:
+        self.step_bytes = 0  # of the values of steps
+        self._job_id = job_id
+        self._state = state  # as of the last write
+        self._position = state.order, state.calls  # of the function's last call
+        self._count = state.count  # with the values that wait
+        self._size = state.size
+        self._values: deque[tuple[Source, bytes]] = deque()
+        self._progress: bytes | None = None
+
+    @property
+    def has_changes(self) -> bool:
+        """True if there is something to write."""
+        return bool(self._values) or self._progress is not None
+
+    @property
+    def is_full(self) -> bool:
+        """True once the job may emit no further value."""
+        is_too_many = self._count >= output_values.OUTPUT_VALUES_MAX
+        return is_too_many or self._size >= output_values.OUTPUT_BYTES_MAX
+
+    @property
+    def is_behind(self) -> bool:
+        """True while steps should wait for the store."""
+        return self.step_bytes > BACKLOG_BYTES
+
+    def append(self, source: Source, data: bytes) -> None:
+        """Add a value to the output."""
+        self._values.append((source, data))
+        self._count += 1
+        self._size += len(data)
+        if source.step is not None:
+            self.step_bytes += len(data) + _OVERHEAD_BYTES
+
+    def set_progress(self, data: bytes) -> None:
+        """Replace the progress."""
+        self._progress = data
+
+    def is_repeated(self, position: tuple[int, int]) -> bool:
+        """Return whether an earlier run has made the function's call at a position."""
+        return position <= self._position
+
+    def note_call(self, position: tuple[int, int]) -> None:
+        """Note the position of a call of the function, whose value has been added."""
+        self._position = position
+
+    def take_excess(self) -> list[tuple[bytes, bytes]]:
+        """Return the rows that need a write of their own, if there are too many for `take_all`."""
+        if self.step_bytes <= _WRITE_BYTES:
+            return []
+        rest_bytes = self.step_bytes - BACKLOG_BYTES
+        taken: list[tuple[Source, bytes]] = []
+        kept: list[tuple[Source, bytes]] = []
+        while self.step_bytes > rest_bytes:
+            source, data = value = self._values.popleft()
+            if source.step is None:
+                kept.append(value)
+            else:
+                taken.append(value)
+                self.step_bytes -= len(data) + _OVERHEAD_BYTES
+        self._values.extendleft(reversed(kept))
+        return self._rows_of(taken)
+
+    def take_all(self) -> list[tuple[bytes, bytes]]:
+        """Return the rows for all changes, for a write that has the job's records too."""
+        state = self._state
+        if not self.has_changes:
+            return []
+        state.order, state.calls = self._position
+        rows = self._rows_of([*self._values])
+        if self._progress is not None:
+            rows.append((progress_key(self._job_id), pack(self._progress)))
+        self._values.clear()
+        self._progress = None
+        self.step_bytes = 0
+        return rows
+
+    def _rows_of(self, values: list[tuple[Source, bytes]]) -> list[tuple[bytes, bytes]]:
+        state = self._state
+        prefix = _chunks(self._job_id)
+        rows = []
+        for count, runs in _in_chunks(values):
+            state.count += count
+            rows.append((prefix + keys.number(state.count), pack(*runs)))
+        state.size += sum([len(data) for _, data in values])
+        return [*rows, (state_key(self._job_id), state.packed())]
+
+
+def _in_chunks(values: list[tuple[Source, bytes]]) -> Iterator[tuple[int, list[Any]]]:
+    """Yield the number of values in each chunk, and its runs of values with the same source."""
+    runs: list[Any] = []
+    last: Source | None = None
+    count = size = 0
+    for source, data in values:
+        if source != last:
+            last = source
+            runs.append((*source, []))
+        runs[-1][-1].append(data)
+        count += 1
+        size += len(data) + _OVERHEAD_BYTES
+        if size >= _CHUNK_BYTES:
+            yield count, runs
+            runs = []
+            last = None
+            count = size = 0
+    if runs:
+        yield count, runs

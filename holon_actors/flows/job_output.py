@@ -1,0 +1,54 @@
+"""What the code of a job reports while it runs: its progress, and its output."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import Protocol
+
+from holon_actors.flows.running import current_step
+
+__all__ = ["OutputSink", "current_sink", "emit", "set_progress"]
+
+
+class OutputSink(Protocol):
+    """Takes the values of one attempt of a step, or of a durable function, in any thread."""
+
+    def emit(self, value: object) -> None:
+        """See `flows.emit`."""
+
+    def set_progress(self, value: object) -> None:
+        """See `flows.set_progress`."""
+
+
+# It counts only together with `current_step`, which a server or an engine within a step resets.
+current_sink: ContextVar[OutputSink | None] = ContextVar("holon_output_sink", default=None)
+
+
+def emit(value: object) -> None:
+    """Append a value to the output of the running job, which `job.stream()` yields. Outside of a
+    job in a store, it does nothing.
+
+    It works in a step with any isolation, and in a durable function, where a replay does not repeat
+    it. The value is stored within 0.5 s, and no later than the result of its step. Only a thread or
+    a process that is 8 MB ahead of the store has to wait.
+
+    Raises:
+        CodecError: the value cannot be serialized.
+        ValueTooLarge: it takes more than 64 KB, or the job has 1,000,000 values or 256 MB.
+    """
+    sink = current_sink.get()
+    if sink is not None and current_step.get() is not None:
+        sink.emit(value)
+
+
+def set_progress(value: object) -> None:
+    """Replace the progress of the running job, which is `describe(id).progress`. It works where
+    `emit` does, and never waits. A tight loop may call it: only the latest value is stored.
+
+    Raises:
+        CodecError: the value cannot be serialized.
+        ValueTooLarge: it takes more than 64 KB.
+    """
+    sink = current_sink.get()
+    if sink is not None and current_step.get() is not None:
+        sink.set_progress(value)
