@@ -40,7 +40,8 @@ class WorkerRequest(NamedTuple):
     overrides: tuple[tuple[Any, ...], ...] = ()  # of resources; see `_worker_resources`
     origin: tuple[Any, ...] | None = None  # the fields of an `Origin`
     output: int = 0  # see `LogReceiver.direct_to`
-    step: tuple[str, str | None, str | None] | None = None  # the fields of a `StepInfo`
+    step: tuple[Any, ...] | None = None  # the fields of a `StepInfo`
+    earlier_attempts: int = 0
     is_served: bool = False  # the engine is that of a server; see `_worker_signals`
 
 

@@ -15,6 +15,7 @@ from holon_actors.flows.running import (
     current_caller,
     current_origin,
     current_step,
+    earlier_attempts,
 )
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime._worker_codec import WorkerRequest
@@ -36,6 +37,7 @@ def surrounded(
         if request.variables is not None:
             set_variables(request.variables)
         current_caller.set(request.caller)
+        earlier_attempts.set(request.earlier_attempts)
         if request.origin is not None:
             current_origin.set(Origin(*request.origin))
         if request.step is not None:

@@ -196,6 +196,7 @@ class _Worker:
             and request.caller is None
             and request.origin is None
             and request.step is None
+            and not request.earlier_attempts
             and request.variables is None
             and request.remaining_s is None
             and not request.traced

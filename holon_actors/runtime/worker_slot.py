@@ -19,7 +19,13 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import psutil
 
 from holon_actors.flows import ResourceError, current_context
-from holon_actors.flows.running import NO_ORIGIN, current_caller, current_origin, current_step
+from holon_actors.flows.running import (
+    NO_ORIGIN,
+    current_caller,
+    current_origin,
+    current_step,
+    earlier_attempts,
+)
 from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
 from holon_actors.interprocess.module_places import with_places
@@ -237,6 +243,7 @@ class WorkerSlot:
             overrides=packed_overrides(),
             origin=_pack_origin(execution),
             step=_pack_step(execution),
+            earlier_attempts=execution.context.get(earlier_attempts, 0),
             is_served=self._engine_state.workload.calls.is_served,
             output=worker.direct_output_to(execution.context.get(current_output)),
         )
@@ -421,9 +428,9 @@ def _pack_origin(execution: Call) -> tuple[Any, ...] | None:
     return None if origin is NO_ORIGIN else tuple(origin)
 
 
-def _pack_step(execution: Call) -> tuple[str, str | None, str | None] | None:
+def _pack_step(execution: Call) -> tuple[Any, ...] | None:
     step = execution.context.get(current_step)
-    return None if step is None else (step.job_id, step.key, step.job_key)
+    return None if step is None else tuple(step)
 
 
 def _result(flow: str, reply: WorkerReply) -> Outcome:

@@ -334,6 +334,9 @@ class StepRun:
             self._undo_start(record, self._before)
             raise _Interrupted
         run.head.retries += record.attempts > 1
+        attempt = run.journal.replay.attempt_of(self.call)
+        if attempt > 1 and (info := current_step.get()) is not None:
+            current_step.set(info._replace(attempt=attempt))
         self._execution = submit_valid(
             self._services.steps.engine, step.flow, self.call.value, step.isolation
         )
