@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Generator, Iterable
 from concurrent.futures import CancelledError
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar, Unpack, overload
@@ -15,7 +15,13 @@ from holon_actors.blocking._loop import Loop, client_loop
 from holon_actors.blocking.entity_ref import EntityRef
 from holon_actors.blocking.system import ActorSystem
 from holon_actors.durable import DRAIN_S
-from holon_actors.durable.client import JobOptions
+from holon_actors.durable.client import (
+    JobFilters,
+    JobOptions,
+    ManyJobOptions,
+    StreamPosition,
+    many_inputs,
+)
 from holon_actors.flows import Flow
 from holon_actors.jobs import JobStatus, Progress
 from holon_actors.serving.catalog import Flows
@@ -63,6 +69,17 @@ class DurableJob(Generic[T]):
                 return await self._job
 
         return self._engine._read(wait)
+
+    def stream(self, after: int | None = None) -> Generator[durable.Output, None, None]:
+        """Yield the values that the job passes to `flows.emit`, from the first or behind the id
+        `after`, until the job has finished or paused. See
+        `holon_actors.durable.DurableJob.stream` for errors.
+        """
+        return self._stream(self._job._position_behind(after))
+
+    def _stream(self, position: StreamPosition) -> Generator[durable.Output, None, None]:
+        while not position.is_finished:
+            yield from self._engine._read(lambda: self._job._next_outputs(position))
 
     def cancel(self) -> durable.JobInfo:
         """Cancel the job, as `DurableEngine.cancel` does."""
@@ -154,6 +171,25 @@ class DurableEngine:
         """
         return DurableJob(self, self._loop.run(self._engine.submit(flow_or_name, data, **options)))
 
+    @overload
+    def submit_many(
+        self, flow_or_name: Flow[Any, T], inputs: Iterable[Any], **options: Unpack[ManyJobOptions]
+    ) -> list[DurableJob[T]]: ...
+    @overload
+    def submit_many(
+        self, flow_or_name: Any, inputs: Iterable[Any], **options: Unpack[ManyJobOptions]
+    ) -> list[DurableJob[Any]]: ...
+    def submit_many(
+        self, flow_or_name: Any, inputs: Iterable[Any], **options: Any
+    ) -> list[DurableJob[Any]]:
+        """Store a job for each input, in their order and in few commits, and return the jobs. The
+        inputs, and the functions among the options, are evaluated in the calling thread.
+        """
+        stored = self._loop.run(
+            self._engine._submit_all(flow_or_name, many_inputs(inputs, options))
+        )
+        return [DurableJob(self, job) for job in stored]
+
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002  # the name that users expect
         """Return the job with an id. Its `result` raises `JobNotFound` if there is none."""
         return DurableJob(self, self._engine.job(id))
@@ -165,15 +201,51 @@ class DurableEngine:
         return ref
 
     def jobs(self, most: int = 1_000, **filters: Any) -> list[durable.JobInfo]:
-        """Return the newest jobs, newest first. The filters are `status`, `flow` and `before`."""
+        """Return the newest jobs, newest first. The filters are `status`, `flow`, `key`, `tag`,
+        `since`, `until` and `before`.
+        """
         return self._read(lambda: self._engine.jobs(most, **filters))
+
+    def count(self, **filters: Unpack[JobFilters]) -> int:
+        """Return the number of jobs that match all filters."""
+        return self._read(lambda: self._engine.count(**filters))
+
+    def cancel_all(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
+        """Cancel the unfinished jobs that match all filters, and return their number."""
+        return self._loop.run(self._engine.cancel_all(dry_run=dry_run, **filters))
+
+    def resume_all(
+        self, *, force: bool = False, dry_run: bool = False, **filters: Unpack[JobFilters]
+    ) -> int:
+        """Resume the failed and paused jobs that match all filters, and return their number."""
+        return self._loop.run(self._engine.resume_all(force=force, dry_run=dry_run, **filters))
+
+    def delete_all(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
+        """Delete the finished jobs that match all filters, and return their number."""
+        return self._loop.run(self._engine.delete_all(dry_run=dry_run, **filters))
+
+    def delete(self, id: str) -> None:  # noqa: A002
+        """Remove a finished job with its descendants and all their data."""
+        self._loop.run(self._engine.delete(id))
+
+    def suspend(self, flow_or_name: Any) -> bool:
+        """Make all engines start no job of a flow. Returns False if it was suspended already."""
+        return self._loop.run(self._engine.suspend(flow_or_name))
+
+    def unsuspend(self, flow_or_name: Any) -> bool:
+        """Let engines start the jobs of a flow again. Returns False if it was not suspended."""
+        return self._loop.run(self._engine.unsuspend(flow_or_name))
+
+    def suspended(self) -> list[str]:
+        """Return the names of the suspended flows, sorted."""
+        return self._read(self._engine.suspended)
 
     def schedules(self) -> list[durable.ScheduleInfo]:
         """Return all schedules that an engine of the store has ever started."""
         return self._read(self._engine.schedules)
 
     def describe(self, id: str) -> durable.DurableJobDetails:  # noqa: A002
-        """Return a job's status and its steps."""
+        """Return a job's status, input and steps."""
         return self._read(lambda: self._engine.describe(id))
 
     def cancel(self, id: str) -> durable.JobInfo:  # noqa: A002

@@ -36,7 +36,13 @@ from holon_actors.flows.context import context_variable
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.resources import CLASS_RESOURCES, resource
-from holon_actors.flows.running import NO_ORIGIN, current_caller, current_origin, current_step
+from holon_actors.flows.running import (
+    NO_ORIGIN,
+    current_caller,
+    current_origin,
+    current_step,
+    earlier_attempts,
+)
 from holon_actors.runtime import Engine, EngineClosed
 from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.nesting import current_execution, held_permits, inherited_deadline
@@ -372,6 +378,7 @@ def _clean_context(engine: DurableEngine) -> Context:
     context.run(context_variable.set, FlowContext({}))
     context.run(current_origin.set, NO_ORIGIN)
     context.run(held_permits.set, ())
+    context.run(earlier_attempts.set, 0)
     of_a_call = (current_execution, inherited_deadline, current_caller, current_trace, current_step)
     for variable in (*of_a_call, active_probe):
         context.run(variable.set, None)

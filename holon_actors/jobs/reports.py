@@ -60,6 +60,8 @@ class JobInfo:
     finished_at: float | None = None
     retries: int = 0  # at a coordinator, tasks that were redelivered because their worker died
     error: str = ""
+    key: str | None = None  # only at a store, like the tags
+    tags: tuple[str, ...] = ()
 
 
 @wire_named("holon_actors.distributed.client.job.Progress")

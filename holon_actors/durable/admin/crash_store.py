@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from holon_actors.durable.client import JobStore, read_records
+from holon_actors.durable.client import JobFilter, JobStore, read_records
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import JobRunner
 from holon_actors.durable.rows import Head, Record, keys
@@ -118,7 +118,7 @@ class CrashStore:
         return _crash_at(commits, await self._records())
 
     async def _unfinished(self) -> list[Head]:
-        return await self._jobs.newest(_JOBS_MAX, _UNFINISHED, None, None)
+        return await self._jobs.listed.newest(_JOBS_MAX, JobFilter(_UNFINISHED))
 
     async def _records(self) -> list[Record]:
         """Return the records of all unfinished jobs, in the order of their start."""

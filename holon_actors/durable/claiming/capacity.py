@@ -7,6 +7,7 @@ from collections.abc import Callable, Hashable
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.plan import slots_due
+from holon_actors.durable.claiming.suspended import SuspendedFlows
 from holon_actors.durable.rows import Head
 
 __all__ = ["Capacity"]
@@ -20,6 +21,7 @@ class Capacity:
     def __init__(self, max_concurrency: int, leases: Leases, on_free: Callable[[], None]) -> None:
         self.has_backlog = False  # the queue has jobs for this engine
         self.is_draining = False
+        self.suspended = SuspendedFlows()
         self._max_concurrency = max_concurrency
         self._leases = leases
         self._on_free = on_free
@@ -59,7 +61,8 @@ class Capacity:
 
     def may_start_now(self, flow: str) -> bool:
         """Return whether a new job may start without the queue, as it would overtake no other."""
-        return self.free_slots > 0 and not self.has_backlog and not self.is_blocked(flow)
+        is_held_back = self.has_backlog or self.is_blocked(flow) or flow in self.suspended
+        return self.free_slots > 0 and not is_held_back
 
     def note_use(self, job: Head, slots: int, *, is_blocked: bool = False) -> None:
         """Note how many slots a job uses, and whether its steps wait for limits of their own."""

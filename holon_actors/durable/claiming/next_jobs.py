@@ -33,16 +33,19 @@ _LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
 class QueueRead(NamedTuple):
     """What one poll reads: the first `limit` rows of each flow's queue, notices and lanes."""
 
-    flows: list[str]
+    flows: dict[str, bytes]  # with the prefix of each queue
     limit: int
+    suspended: Range | None
     notices: list[Range]
     lanes: list[Range]
 
     @property
     def ranges(self) -> list[Range]:
         """All its ranges."""
-        queues = [keys.under(keys.queue(flow), self.limit) for flow in self.flows]
-        return [*queues, *self.notices, *self.lanes]
+        if self.suspended is None:
+            return []
+        queues = [keys.under(prefix, self.limit) for prefix in self.flows.values()]
+        return [self.suspended, *queues, *self.notices, *self.lanes]
 
 
 class _Offers(NamedTuple):
@@ -88,12 +91,17 @@ class NextJobs:
     def plan_read(self) -> QueueRead:
         """Return what the next poll reads."""
         if self._capacity.is_draining:
-            return QueueRead([], 0, [], [])
+            return QueueRead({}, 0, None, [], [])
         reserved = self._reservations.count(self._engine_limit)
         limit = min(max(self._capacity.free_slots, 1) + 2 * reserved, _CLAIMS)
+        suspended = self._capacity.suspended
         return QueueRead(
-            self._registry.names(self._leases.peers),
+            {
+                flow: keys.in_progress(flow) if flow in suspended else keys.queue(flow)
+                for flow in self._registry.names(self._leases.peers)
+            },
             limit + len(self._unreadable.keys),
+            suspended.next_range(),
             self._keyed_jobs.ranges(),
             self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
         )
@@ -103,8 +111,11 @@ class NextJobs:
         capacity = self._capacity
         offers = _Offers({}, {}, {}, {})
         has_more = is_cut_off = False
-        if read.notices:
-            offers, is_cut_off, has_more = await self._offers_in(read, rows)
+        if read.suspended is not None:
+            if capacity.suspended.observe(rows[0]):  # it has read the wrong queues
+                capacity.has_backlog = True
+                return True
+            offers, is_cut_off, has_more = await self._offers_in(read, rows[1:])
         granted = self._reservations.take_granted()
         try:
             chosen, is_left = await self._choose(offers, granted)
@@ -180,6 +191,7 @@ class NextJobs:
             (turn.flow, turn.key): turn
             for turn in turn_rows
             if not self._capacity.is_blocked(turn.flow)
+            and turn.flow not in self._capacity.suspended
         }
         sources = {Source(t.priority, t.at, queue, _CLAIMS): t for queue, t in turns.items()}
         offers = _Offers(ready, sources, turn_rows, held)
@@ -191,9 +203,9 @@ class NextJobs:
         """Return the jobs that need no turn of a key, and whether the queue has more."""
         ranked: list[tuple[bytes, ReadyJob]] = []
         is_cut_off = False
-        for flow, rows in zip(read.flows, rows_by_flow, strict=True):
+        for (flow, prefix), rows in zip(read.flows.items(), rows_by_flow, strict=True):
             if rows and not self._capacity.is_blocked(flow):
-                found = await self._first_of_each_version(flow, rows, read.limit)
+                found = await self._first_of_each_version(flow, prefix, rows, read.limit)
                 ranked += (each for each in found if self._is_unowned(each[1]))
                 is_cut_off |= len(found) >= read.limit
         ranked.sort(key=lambda each: each[0])
@@ -212,10 +224,9 @@ class NextJobs:
         return not skipped or keys.head(job.id) not in skipped
 
     async def _first_of_each_version(
-        self, flow: str, rows: Sequence[Row], limit: int
+        self, flow: str, prefix: bytes, rows: Sequence[Row], limit: int
     ) -> list[tuple[bytes, ReadyJob]]:
         """Return the first jobs of each version that this engine runs, each with its rank."""
-        prefix = keys.queue(flow)
         found = []
         while rows:
             of_version = b""

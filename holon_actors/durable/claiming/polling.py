@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import Protocol
+
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.next_jobs import NextJobs
 from holon_actors.durable.claiming.stopping_jobs import StoppingJobs
@@ -9,10 +12,23 @@ from holon_actors.durable.claiming.takeover import Takeover
 from holon_actors.durable.claiming.timers import Timers
 from holon_actors.durable.connection import POLL_S, Idle, StoreConnection
 from holon_actors.durable.rows import keys
+from holon_actors.storage.store import Range, Row
 
 __all__ = ["Poller"]
 
 _IDLE = Idle(POLL_S, timers=[keys.TIMERS, keys.TIMED_NOTICES], watches_leases=True)
+
+
+class Watcher(Protocol):
+    """A part that shares the read of each poll."""
+
+    timers: Sequence[bytes]  # see `Idle`
+
+    def ranges(self) -> list[Range]:
+        """Return what the next poll reads for it."""
+
+    def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
+        """Take the rows of those ranges."""
 
 
 class Poller:
@@ -33,6 +49,7 @@ class Poller:
         self._timers = timers
         self._next_jobs = next_jobs
         self._stopping_jobs = stopping_jobs
+        self.watcher: Watcher | None = None
 
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""
@@ -44,8 +61,12 @@ class Poller:
         ]
         queues = queue.ranges
         ranges += [*queues, *self._leases.orphan_ranges()]
-        snapshot = await self._connection.read(ranges, retry_config_errors=True)
-        leases, timers, stopping, *rest = snapshot.rows
+        watcher = self.watcher
+        watched = [] if watcher is None else watcher.ranges()
+        snapshot = await self._connection.read([*ranges, *watched], retry_config_errors=True)
+        if watcher is not None:
+            watcher.note_rows(snapshot.rows[len(ranges) :])
+        leases, timers, stopping, *rest = snapshot.rows[: len(ranges)]
         queued = rest[: len(queues)]
         orphans = [row for rows in rest[len(queues) :] for row in rows]
 
@@ -55,4 +76,6 @@ class Poller:
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)
         has_more |= await self._next_jobs.claim_next(queue, queued)
-        return 0.0 if has_more else _IDLE
+        if has_more:
+            return 0.0
+        return _IDLE._replace(timers=[*_IDLE.timers, *(watcher.timers if watcher else ())])

@@ -90,6 +90,8 @@ class ReadyJobs:
         capacity = self._capacity
         if chosen.needs_free_slot and capacity.free_slots <= 0:
             return None
+        if capacity.suspended.holds_back(job.head):
+            return None
         if job.head.stopping and not capacity.takes_stopping_jobs:
             return None
         job.put(chosen.job.row_key, None)
@@ -97,10 +99,10 @@ class ReadyJobs:
 
     def _remove(self, ready: ReadyJob, job: JobRows | None) -> asyncio.Future[bool] | None:
         """Remove a row that the job's own writes know nothing of. An admission may follow the
-        cancellation of its job, and an engine of 0.2.0 does not know lanes.
+        cancellation of its job, and an engine of 0.2.0 knows only the queue itself.
         """
         connection = self._connection
-        if ready.row_version is None or not (ready.admitted_by or ready.row_key[:1] == keys.LANES):
+        if ready.row_version is None or not (ready.admitted_by or ready.row_key[:1] != keys.QUEUE):
             return None
         version = connection.new_row_version()
         write = Write(ready.row_key, ready.row_version, version, None)
@@ -121,4 +123,6 @@ def _is_ready(job: JobRows, ready: ReadyJob, held_places: set[bytes]) -> bool:
         return False
     if ready.row_key[:1] == keys.LANES:
         return head.held_by is not None
+    if ready.row_key[:1] == keys.IN_PROGRESS and not head.is_in_progress:
+        return False
     return head.ready_at is not None and (not head.needs_place or ready.place in held_places)

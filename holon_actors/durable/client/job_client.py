@@ -6,46 +6,49 @@ import asyncio
 import os
 import sys
 import threading
-from collections.abc import Generator
+from collections.abc import AsyncGenerator, Generator, Iterable
 from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
 from functools import lru_cache
 from types import ModuleType
-from typing import Any, Generic, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Generic, TypeVar, Unpack, overload
 
+from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.keyed_jobs import IF_QUEUED, IfQueued
-from holon_actors.durable.client.new_jobs import NewJob, check_id, new_job
+from holon_actors.durable.client.job_streams import Output, StreamPosition
+from holon_actors.durable.client.keywords import (
+    JobFilters,
+    JobOptions,
+    ManyInputs,
+    ManyJobOptions,
+    at_input,
+    filter_of,
+    many_inputs,
+    name_of,
+)
+from holon_actors.durable.client.new_jobs import NewJob, flow_and_name, new_job
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
+from holon_actors.durable.client.submit_options import IfQueued, SubmitOptions, Tags, check_id
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head
 from holon_actors.flows import Flow
-from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.jobs import FINISHED, STATUSES, JobInfo, JobStatus, Progress
-from holon_actors.runtime.options import PriorityLevel, level_of
-from holon_actors.runtime.outside_waits import without_slot
+from holon_actors.flows.durations import Duration
+from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
+from holon_actors.runtime.options import PriorityLevel
 from holon_actors.storage.store import Store
-from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
+from holon_actors.typed_values.setting_checks import check_integer, require
 
-__all__ = ["DurableJob", "JobClient", "JobOptions"]
+__all__ = ["DurableJob", "JobClient"]
 
 T = TypeVar("T")
 
 CANCEL_WAIT_S = 3.0
-
-
-class JobOptions(TypedDict, total=False):
-    """The keyword arguments of `submit` and `execute`."""
-
-    id: str | None
-    timeout: Duration | None
-    priority: PriorityLevel
-    delay: Duration
-    key: str | None
-    if_queued: IfQueued
+_ENCODED_AT_ONCE = 100  # inputs, after which other tasks get their turn
 
 
 class DurableJob(Generic[T]):
@@ -80,6 +83,36 @@ class DurableJob(Generic[T]):
         """Cancel the job, as `DurableEngine.cancel` does. You need not await the result."""
         return self._client._in_background(self._client.cancel(self._id))
 
+    def stream(self, after: int | None = None) -> AsyncGenerator[Output, None]:
+        """Yield the values that the job passes to `flows.emit`, from the first or behind the id
+        `after`, and wait for more. It ends when the job has finished or paused, without the job's
+        error: await the job for that.
+
+        Raises:
+            JobNotFound: there is no such job, or it is deleted meanwhile.
+            StoreUnavailable: only at the start. Later it waits for the store.
+        """
+        return self._stream(self._position_behind(after))
+
+    def _position_behind(self, after: int | None) -> StreamPosition:
+        check_integer("stream(after)", 0 if after is None else after, 0)
+        return StreamPosition(self._id, after or 0)
+
+    async def _stream(self, position: StreamPosition) -> AsyncGenerator[Output, None]:
+        while not position.is_finished:
+            for output in await self._next_outputs(position):
+                yield output
+
+    async def _next_outputs(self, position: StreamPosition) -> list[Output]:
+        streams = self._client._jobs.streams
+        update = await streams.next_update(position, self._client._result_of, self._allow_classes)
+        self._head = position.head
+        return update.outputs
+
+    def _allow_classes(self, head: Head) -> None:
+        if self._client._registry.is_unknown(head.flow):
+            _allow_imported(head.flow, len(sys.modules))
+
     def __await__(self) -> Generator[Any, None, T]:
         return self._result().__await__()
 
@@ -88,8 +121,7 @@ class DurableJob(Generic[T]):
         head = self._head
         if outcome is None:
             raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
-        if self._client._registry.is_unknown(head.flow):
-            _allow_imported(head.flow, len(sys.modules))
+        self._allow_classes(head)
         if outcome.is_error:
             raise load_error(outcome.data)
         return self._client._result_of(outcome.data)
@@ -141,8 +173,7 @@ class JobClient:
         jobs = self._jobs
         is_local = jobs.runner is not None and job_id in jobs.runner.runs
         try:
-            wait = without_slot(jobs.outcomes.wait(job_id, is_local=is_local))
-            return await (wait if jobs.runner is None else jobs.runner.without_slot(wait))
+            return await jobs.without_slot(jobs.outcomes.wait(job_id, is_local=is_local))
         finally:
             if jobs.runner is None:  # a client is never shut down
                 jobs.outcomes.close_if_idle()
@@ -156,21 +187,10 @@ class JobClient:
         self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
     ) -> Any: ...
     async def execute(
-        self,
-        flow_or_name: Any,
-        data: Any = None,
-        *,
-        id: str | None = None,  # noqa: A002  # the name that users expect
-        timeout: Duration | None = None,
-        priority: PriorityLevel = 0,
-        delay: Duration = 0,
-        key: str | None = None,
-        if_queued: IfQueued = "append",
+        self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
     ) -> Any:
         """Submit a job and return its result, or raise its error. See `submit`."""
-        options: dict[str, Any] = {"timeout": timeout, "priority": priority, "delay": delay}
-        job = await self.submit(flow_or_name, data, id=id, key=key, if_queued=if_queued, **options)
-        return await job
+        return await (await self.submit(flow_or_name, data, **options))
 
     @overload
     async def submit(
@@ -188,8 +208,9 @@ class JobClient:
         id: str | None = None,  # noqa: A002
         timeout: Duration | None = None,
         priority: PriorityLevel = 0,
-        delay: Duration = 0,
+        delay: Duration | datetime = 0,
         key: str | None = None,
+        tags: Tags | None = None,
         if_queued: IfQueued = "append",
     ) -> DurableJob[Any]:
         """Store a job, and return it once it is durable. An engine that has the flow runs it.
@@ -203,9 +224,11 @@ class JobClient:
             timeout: the time after which the job is cancelled and fails with `JobTimeout`. It
                 includes the time in the queue, but not `delay`.
             priority: engines claim jobs with a higher one first.
-            delay: the job starts no earlier than this.
+            delay: the job starts no earlier than this duration, or datetime with a time zone.
             key: 1 to 512 characters, such as a tenant. The jobs of one flow and key form a queue.
                 Queues take turns, and each has the flow's `key_concurrency` and `key_rate`.
+            tags: up to 16 strings of up to 128 characters, by which `jobs` finds the job and its
+                descendants.
             if_queued: what to do if the queue has a job that was submitted with "skip" or "replace"
                 and has not started. "skip" returns that job. "replace" also gives it this input and
                 these options, and a `delay` postpones it to at most ten times that after its first
@@ -216,42 +239,59 @@ class JobClient:
             FlowInputError: the input is not valid for the flow.
             CodecError: the input cannot be serialized, or is larger than 16 MB.
         """
+        options = SubmitOptions.checked(
+            "submit",
+            id=id,
+            timeout=timeout,
+            priority=priority,
+            delay=delay,
+            key=key,
+            tags=tags,
+            if_queued=if_queued,
+        )
+        job = self._new_job(flow_or_name, self._registry.name_of(flow_or_name), data, id, options)
+        head = await self._jobs.submit(job, options)
+        return DurableJob(self, head.id, head)
+
+    def _new_job(
+        self, target: Any, name: str | None, data: Any, job_id: str | None, options: SubmitOptions
+    ) -> NewJob:
         rng = self._jobs.connection.rng
         nonce = rng.randbytes(16)
-        job_id = rng.randbytes(16).hex() if id is None else id
-        check_id("submit(id)", job_id)
-        if key is not None:
-            check_id("submit(key)", key)
-        check_one_of("submit(if_queued)", if_queued, IF_QUEUED)
-        is_possible = if_queued == "append" or (key is not None and id is None)
-        require("submit(if_queued)", if_queued, is_possible, "a key= and no id= with it")
-        job = new_job(job_id, nonce, flow_or_name, data, name=self._registry.name_of(flow_or_name))
-        job.head.key = None if key is None else str.__str__(key)  # such as a member of a `StrEnum`
-        return await self._store_job(
-            job, timeout=timeout, priority=priority, delay=delay, if_queued=if_queued
-        )
+        job_id = rng.randbytes(16).hex() if job_id is None else job_id
+        job = new_job(job_id, nonce, target, data, name=name)
+        options.apply_to(job.head)
+        return job
 
-    async def _store_job(
-        self,
-        job: NewJob,
-        *,
-        timeout: Duration | None,
-        priority: PriorityLevel,
-        delay: Duration,
-        if_queued: IfQueued = "append",
-    ) -> DurableJob[Any]:
-        """The second half of `submit`, for a job whose input is encoded."""
-        timeout_s = None if timeout is None else seconds_of("submit(timeout)", timeout)
-        delay_s = seconds_of("submit(delay)", delay, zero=True)
-        job.head.priority = level_of(priority)
-        jobs = self._jobs
-        if if_queued == "append":
-            async with jobs.connection.time_limit(job.head.id):
-                return DurableJob(self, job.head.id, await jobs.create(job, delay_s, timeout_s))
-        async with jobs.connection.time_limit():
-            replace = if_queued == "replace"
-            head = await jobs.create_unless_queued(job, delay_s, timeout_s, replace=replace)
-        return DurableJob(self, head.id, head)
+    @overload
+    async def submit_many(
+        self, flow_or_name: Flow[Any, T], inputs: Iterable[Any], **options: Unpack[ManyJobOptions]
+    ) -> list[DurableJob[T]]: ...
+    @overload
+    async def submit_many(
+        self, flow_or_name: Any, inputs: Iterable[Any], **options: Unpack[ManyJobOptions]
+    ) -> list[DurableJob[Any]]: ...
+    async def submit_many(
+        self, flow_or_name: Any, inputs: Iterable[Any], **options: Unpack[ManyJobOptions]
+    ) -> list[DurableJob[Any]]:
+        """Store a job for each input, in their order and in few commits, and return the jobs.
+
+        The options are those of `submit`. `id` is a function of the input, and `key` and `tags` may
+        be. If an input is invalid or an id is used for another job, none is stored. After
+        `StoreUnavailable` some may be: repeat the call with the same ids.
+        """
+        return await self._submit_all(flow_or_name, many_inputs(inputs, options))
+
+    async def _submit_all(self, flow_or_name: Any, many: ManyInputs) -> list[DurableJob[Any]]:
+        flow, name = flow_and_name(flow_or_name, self._registry.name_of(flow_or_name))
+        jobs = []
+        for at, (data, job_id, options) in enumerate(many.jobs):
+            with at_input(at):
+                jobs.append(self._new_job(flow or name, name, data, job_id, options))
+            if len(jobs) % _ENCODED_AT_ONCE == 0:
+                await asyncio.sleep(0)
+        heads = await self._jobs.submit_many(jobs, many.shared, has_own_ids=many.has_own_ids)
+        return [DurableJob(self, head.id, head) for head in heads]
 
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002
         """Return the job with an id. Awaiting it raises `JobNotFound` if there is none."""
@@ -259,26 +299,79 @@ class JobClient:
         return DurableJob(self, id)
 
     async def jobs(
-        self,
-        most: int = 1_000,
-        *,
-        status: str | None = None,
-        flow: str | None = None,
-        before: JobInfo | None = None,
+        self, most: int = 1_000, *, before: JobInfo | None = None, **filters: Unpack[JobFilters]
     ) -> list[JobInfo]:
-        """Return the newest jobs, newest first: all, or those with a status or of a flow. For the
-        next page, pass the last job of a page as `before`.
+        """Return the newest jobs that match all filters, newest first. For the next page, pass the
+        last job of a page as `before`.
+
+        The filters are `status`, `flow`, `key`, `tag`, `since` and `until`. The last two are
+        datetimes with a time zone: a job was submitted at `since` or later, and before `until`.
         """
         check_integer("jobs(most)", most, 1)
-        if status is not None:
-            check_one_of("jobs(status)", status, STATUSES)
-        name = getattr(getattr(flow, "meta", None), "name", flow)
-        if name is not None:
-            _check_string("jobs(flow)", name)
+        selected = filter_of("jobs", filters, self._registry)
+        position = before and position_of(before.accepted_at, before.id)
+        return [info_of(head) for head in await self._jobs.listed.newest(most, selected, position)]
+
+    async def count(self, **filters: Unpack[JobFilters]) -> int:
+        """Return the number of jobs that match all filters. See `jobs`."""
+        return await self._jobs.listed.count(filter_of("count", filters, self._registry))
+
+    async def cancel_all(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
+        """Cancel the unfinished jobs that match all filters, queued ones first, and return their
+        number. It does not wait for their cleanup. With `dry_run`, it only counts them.
+
+        Raises `ConfigError` without a filter. See `jobs` for the filters.
+        """
+        selected = filter_of("cancel_all", filters, self._registry, is_required=True)
+        return await self._jobs.selections.cancel_all(selected, dry_run=dry_run)
+
+    async def resume_all(
+        self, *, force: bool = False, dry_run: bool = False, **filters: Unpack[JobFilters]
+    ) -> int:
+        """Resume the failed and paused jobs that match all filters, oldest first, and return their
+        number. Without `force`, it skips those that need it. See `resume` and `cancel_all`.
+        """
+        selected = filter_of("resume_all", filters, self._registry, is_required=True)
+        return await self._jobs.selections.resume_all(selected, force=bool(force), dry_run=dry_run)
+
+    async def delete_all(self, *, dry_run: bool = False, **filters: Unpack[JobFilters]) -> int:
+        """Delete the jobs that match all filters, and return their number. It skips those that
+        `delete` rejects. See `cancel_all`.
+        """
+        selected = filter_of("delete_all", filters, self._registry, is_required=True)
+        return await self._jobs.selections.delete_all(selected, dry_run=dry_run)
+
+    async def delete(self, id: str) -> None:  # noqa: A002
+        """Remove a finished job with its descendants and all their data. Its id is then free.
+
+        Raises:
+            ConfigError: the job or its parent is unfinished. Nothing has changed.
+            JobNotFound: no job has this id.
+        """
+        _check_string("delete(id)", id)
+        await self._jobs.selections.delete(id)
+
+    async def suspend(self, flow_or_name: Any) -> bool:
+        """Make all engines start no job of a flow, within a second and until `unsuspend`. Jobs that
+        have started continue, and submits are accepted. Returns False if it was suspended already.
+        """
+        name = name_of("suspend(flow)", flow_or_name, self._registry)
         jobs = self._jobs
         async with jobs.connection.time_limit():
-            heads = await jobs.newest(most, STATUSES if status is None else [status], name, before)
-        return [info_of(head) for head in heads]
+            return await jobs.set_suspended(name, is_suspended=True)
+
+    async def unsuspend(self, flow_or_name: Any) -> bool:
+        """Let engines start the jobs of a flow again. Returns False if it was not suspended."""
+        name = name_of("unsuspend(flow)", flow_or_name, self._registry)
+        jobs = self._jobs
+        async with jobs.connection.time_limit():
+            return await jobs.set_suspended(name, is_suspended=False)
+
+    async def suspended(self) -> list[str]:
+        """Return the names of the suspended flows, sorted."""
+        jobs = self._jobs
+        async with jobs.connection.time_limit():
+            return await jobs.suspended()
 
     async def schedules(self) -> list[ScheduleInfo]:
         """Return all schedules that an engine of the store has ever started, sorted by name."""
@@ -287,11 +380,15 @@ class JobClient:
             return await read_schedules(connection)
 
     async def describe(self, id: str) -> DurableJobDetails:  # noqa: A002
-        """Return a job's status and its steps. Raises `JobNotFound`."""
+        """Return a job's status, input and steps. Raises `JobNotFound`."""
         _check_string("describe(id)", id)
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
-            return await jobs.describe(id)
+            details = await jobs.describe(id)
+            data = await jobs.input_of(id)
+        if self._registry.is_unknown(details.info.flow):
+            _allow_imported(details.info.flow, len(sys.modules))
+        return details if data is None else replace(details, input=values.load_as_given(data))
 
     async def cancel(self, id: str) -> JobInfo:  # noqa: A002
         """Cancel a job, and its children. Raises `JobNotFound`.

@@ -5,16 +5,24 @@ from __future__ import annotations
 from collections.abc import Awaitable, Container, Sequence
 from contextvars import Context
 from dataclasses import replace
-from heapq import merge
-from itertools import islice
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
-from holon_actors.durable.client.job_trees import find_job, resume_tree, terminate_tree
+from holon_actors.durable.client.deletion import Deletion
+from holon_actors.durable.client.job_lists import JobLists
+from holon_actors.durable.client.job_streams import JobStreams
+from holon_actors.durable.client.job_trees import (
+    cancel_job,
+    find_job,
+    read_peers,
+    resume_tree,
+    terminate_tree,
+)
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits, why_held
+from holon_actors.durable.client.many_submits import ManySubmits
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.outcomes import Outcomes, not_found
 from holon_actors.durable.client.paused_children import with_paused_children
-from holon_actors.durable.client.records import read_records, records_to_stop
+from holon_actors.durable.client.records import read_records
 from holon_actors.durable.client.reports import (
     DurableJobDetails,
     InvalidEvent,
@@ -23,33 +31,35 @@ from holon_actors.durable.client.reports import (
     unread_events_of,
     unread_events_range,
 )
+from holon_actors.durable.client.selections import Selections
+from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.client.suspensions import set_suspended, suspended_flows
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
     Event,
     Head,
+    JobInput,
     JobRows,
     Outcome,
     Peers,
-    decisions,
     expiry_of,
     keys,
     marker_for,
     pack,
-    request_to,
     schedule_key,
     schedule_of,
-    unpack,
 )
-from holon_actors.jobs import FINISHED, STATUSES, JobInfo
-from holon_actors.serving.errors import KeyReused
-from holon_actors.storage.store import ABSENT, Range, Row, Store, Write
+from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.runtime.outside_waits import without_slot
+from holon_actors.storage.store import ABSENT, Row, Store, Write
 
 __all__ = ["JobStore"]
 
 T = TypeVar("T")
 
+_NO_OPTIONS = SubmitOptions()
 _INVALID_EVENTS_SHOWN = 100
 _EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized
 
@@ -67,6 +77,9 @@ class LocalRunner(Protocol):
     def poll_soon(self) -> None:
         """Trigger a poll now."""
 
+    def note_suspended(self, flow: str) -> None:
+        """Start no further job of a flow, without waiting for a poll."""
+
     def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
         """Free the slot of the calling step during a wait, if the caller is one of its steps."""
 
@@ -74,16 +87,19 @@ class LocalRunner(Protocol):
 class JobStore:
     """The jobs of a store. `runner` is the job runner on this event loop, if there is one.
 
-    No method has a time limit of its own: see `StoreConnection.time_limit`.
+    Only the submits, `listed` and `selections` have time limits of their own: see
+    `StoreConnection.time_limit`.
     """
 
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
         self.connection = StoreConnection(store, context)
         self.outcomes = Outcomes(self.connection, context)
+        self.streams = JobStreams(self.connection, context, self.without_slot)
         self._keyed = KeyedSubmits(self.connection)
         self.runner: LocalRunner | None = None
         self._retention_s = retention_s
-        self._unreadable = Unreadable()
+        self.listed = JobLists(self.connection)
+        self.selections = Selections(self.connection, self.listed, retention_s, self._poll_soon)
         self.outcomes.is_local = lambda job_id: (
             self.runner is not None and job_id in self.runner.runs
         )
@@ -94,8 +110,12 @@ class JobStore:
 
     async def peers(self) -> Peers:
         """Return the running engines."""
-        snapshot = await self.connection.read([keys.under(keys.LEASES)])
-        return Peers.of(snapshot.rows[0], snapshot.now)
+        return await read_peers(self.connection)
+
+    def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
+        """Free the slots of the calling flow or step while it waits for a job."""
+        wait = without_slot(wait)
+        return wait if self.runner is None else self.runner.without_slot(wait)
 
     def _poll_soon(self) -> None:
         if self.runner is not None:
@@ -103,26 +123,48 @@ class JobStore:
 
     # --- creating ---
 
-    async def create(self, job: NewJob, delay_s: float, timeout_s: float | None) -> Head:
+    async def submit(self, job: NewJob, options: SubmitOptions) -> Head:
+        """Store a job that has the key, tags and priority of the options, within the time limit.
+        Returns the stored job's row, or raises `KeyReused`.
+        """
+        if options.if_queued == "append":
+            async with self.connection.time_limit(job.head.id):
+                return await self.create(job, options)
+        async with self.connection.time_limit():
+            return await self.create_unless_queued(job, options)
+
+    async def submit_many(
+        self, jobs: Sequence[NewJob], options: SubmitOptions, *, has_own_ids: bool
+    ) -> list[Head]:
+        """See `ManySubmits`."""
+        try:
+            many = ManySubmits(self.connection, self._keyed, options, self.submit)
+            return await many.store(jobs, has_own_ids=has_own_ids)
+        finally:
+            self._poll_soon()
+
+    async def create(
+        self, job: NewJob, options: SubmitOptions = _NO_OPTIONS, _: None = None
+    ) -> Head:
         """Store a job, unless the same one is stored. Returns the stored job's row, or raises
         `KeyReused`.
         """
         connection = self.connection
         head = job.head
+        options = options or _NO_OPTIONS
         name = schedule_of(head.id)
         wanted = [keys.head(head.id)] + ([] if name is None else [schedule_key(name)])
         row: Row | None = None
         schedule: list[Row | None] = []
         if self.runner is None or name is not None:
             row, *schedule = await connection.get(wanted)  # also reads the store's time
-        while row is None:
+        while row is None or await self._complete_deletion(row):
             attempt = job.attempt()
             if head.key is None:
                 now = connection.ordered(connection.in_seconds(0))
             else:
-                now = await self._keyed.next_time(head)
-            wait_s = delay_s and max(connection.due_in(delay_s) - now, delay_s)
-            attempt.schedule(now, delay_s=wait_s, timeout_s=timeout_s)
+                (now,) = await self._keyed.next_times([head])
+            attempt.schedule_as(options, now, connection)
             if schedule and schedule[0] is not None:
                 is_created = await self._create_for_schedule(attempt, schedule[0])
             elif self.runner is None:
@@ -133,17 +175,19 @@ class JobStore:
                 return attempt.head
             row, *schedule = await connection.get(wanted)
         found = Head.of(row.value)
-        if not job.is_same_as(found):
-            error = KeyReused(head.id)
-            error.args = (f"the job id {head.id!r} is used for another flow, key or input",)
-            raise error
+        job.check_same_as(found)
         return found
 
-    async def create_unless_queued(
-        self, job: NewJob, delay_s: float, timeout_s: float | None, *, replace: bool
-    ) -> Head:
+    async def _complete_deletion(self, row: Row) -> bool:
+        """Return whether a job is being deleted, and if so continue that, to free its id."""
+        job = JobRows.of(row)
+        if job.head.is_being_deleted:
+            await Deletion(self.connection, Unreadable(), is_background=False).delete([job])
+        return job.head.is_being_deleted
+
+    async def create_unless_queued(self, job: NewJob, options: SubmitOptions) -> Head:
         """See `KeyedSubmits.create_unless_queued`."""
-        head = await self._keyed.create_unless_queued(job, delay_s, timeout_s, replace=replace)
+        head = await self._keyed.create_unless_queued(job, options)
         self._poll_soon()
         return head
 
@@ -176,9 +220,12 @@ class JobStore:
         mark = keys.event_key(job_id, head.nonce, name, key) + (unique if key is None else b"")
         event_key = keys.events(job_id, head.nonce, name) + keys.time(sent_at) + unique
         puts = [(event_key, Event(name, data, sent_at).packed()), marker_for(head, row_version)]
+        marked = pack()
         if key is None:
-            puts.append(expiry_of(mark, sent_at + min(max(self._retention_s, 60), _EVENT_MARK_S)))
-        await connection.write(Write(mark, ABSENT, row_version, pack(), puts))
+            expires_at = sent_at + min(max(self._retention_s, 60), _EVENT_MARK_S)
+            puts.append(expiry_of(mark, expires_at))
+            marked = pack(expires_at)
+        await connection.write(Write(mark, ABSENT, row_version, marked, puts))
         self._poll_soon()
         return True
 
@@ -186,23 +233,7 @@ class JobStore:
 
     async def cancel(self, job_id: str) -> Head:
         """Store the request to cancel a job. One that has not started is cancelled at once."""
-        connection = self.connection
-        while True:
-            job = await self.find(job_id)
-            head = job.head
-            row_version = connection.new_row_version()
-            if head.status in FINISHED or head.stopping:
-                return head
-            if head.owner is not None:
-                request = keys.messages(job_id, head.nonce)
-                await connection.write(request_to(head, request, row_version))
-                break
-            records = None
-            if head.status == "paused":
-                records = await records_to_stop(connection, head, await self.peers())
-            decisions.wake(job, connection.now(), self._retention_s, cancel=True, records=records)
-            if await connection.write(job.write(row_version)):
-                break
+        head, _ = await cancel_job(self.connection, await self.find(job_id), self._retention_s)
         self._poll_soon()
         return head
 
@@ -217,6 +248,20 @@ class JobStore:
         head = await resume_tree(self.connection, job_id, force=force)
         self._poll_soon()
         return head
+
+    # --- suspending ---
+
+    async def set_suspended(self, flow: str, *, is_suspended: bool) -> bool:
+        """Suspend a flow, or end that. Returns False if it was in that state already."""
+        is_changed = await set_suspended(self.connection, flow, is_suspended=is_suspended)
+        if is_suspended and self.runner is not None:
+            self.runner.note_suspended(flow)
+        self._poll_soon()
+        return is_changed
+
+    async def suspended(self) -> list[str]:
+        """Return the names of the suspended flows."""
+        return suspended_flows((await self.connection.read([keys.under(keys.SUSPENDED)])).rows[0])
 
     # --- reading ---
 
@@ -234,8 +279,9 @@ class JobStore:
         info = info_of(head)
         reason = head.pause_reason
         if reason is None and (head.ready_at is not None or head.status == "queued"):
-            reason = Peers.of(leases, snapshot.now).why_queued(head)
-            reason = reason or await why_held(connection, head) or None
+            held = await why_held(connection, head)
+            no_engine = "" if held == "suspend" else Peers.of(leases, snapshot.now).why_queued(head)
+            reason = no_engine or held or None
             info = replace(info, error=reason or "")
         failures = [Outcome.of(row.value) for rows in outcome for row in rows]
         events = (Event.of(row.value) for row in invalid)
@@ -254,48 +300,14 @@ class JobStore:
             caller=head.caller,
             paused_child=head.paused_child,
             unread_events=unread_events_of(unread),
+            progress=await self.streams.progress(job_id, lambda data: values.load_as(data, Any)),
         )
 
-    async def newest(
-        self, limit: int, statuses: Sequence[str], flow: str | None, before: JobInfo | None
-    ) -> list[Head]:
-        """Return the newest jobs. The time does not depend on how many are stored."""
-        names = await self._flows(statuses) if flow is None else [keys.text(flow)]
-        prefixes = [keys.listed(status) + name for name in names for status in statuses]
-        last = before and keys.time(before.accepted_at) + keys.text(before.id)
-        ranges = [Range(p, p + last if last else keys.after(p), limit, True) for p in prefixes]
-        snapshot = await self.connection.read(ranges)
-        lists = [
-            [(row.key[len(prefix) :], row.value) for row in rows]
-            for prefix, rows in zip(prefixes, snapshot.rows, strict=True)
-        ]
-        found = islice(merge(*lists, reverse=True), limit)
-        rows = await self.connection.get([keys.head(unpack(value)[0]) for _, value in found])
-        heads = (job.head for job in map(self._unreadable.job_of, rows) if job is not None)
-        return [head for head in heads if head.status in statuses]
+    async def input_of(self, job_id: str) -> bytes | None:
+        """Return the stored input of a job."""
+        (row,) = await self.connection.get([keys.job_input(job_id)])
+        return None if row is None else JobInput.of(row.value).value
 
     async def lists(self, statuses: Sequence[str] = STATUSES) -> list[bytes]:
         """Return the prefix of each status and flow that has jobs."""
-        return [prefix for each in (await self._flows(statuses)).values() for prefix in each]
-
-    async def _flows(self, statuses: Sequence[str]) -> dict[bytes, list[bytes]]:
-        """Return the flows that have jobs, as parts of keys, each with the prefixes of its lists.
-        Each read has all statuses, or it would miss a job whose status changes meanwhile.
-        """
-        found: dict[bytes, list[bytes]] = {}
-        lists = [keys.listed(each) for each in statuses]
-        start = b""
-        while True:
-            snapshot = await self.connection.read(
-                [Range(p + start, keys.after(p), 1) for p in lists]
-            )
-            firsts = {
-                prefix: keys.with_next_text(rows[0].key, prefix)[len(prefix) :]
-                for prefix, rows in zip(lists, snapshot.rows, strict=True)
-                if rows
-            }
-            if not firsts:
-                return found
-            name = min(firsts.values())
-            found[name] = [prefix + name for prefix, first in firsts.items() if first == name]
-            start = keys.after(name)
+        return await self.listed.in_use(statuses)

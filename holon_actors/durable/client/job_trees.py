@@ -1,4 +1,4 @@
-"""Resumes or terminates a job together with its descendants."""
+"""Cancels, resumes or terminates a job together with its descendants."""
 
 from __future__ import annotations
 
@@ -8,12 +8,29 @@ from collections.abc import Sequence
 
 from holon_actors.durable.client.new_jobs import cancelled_child
 from holon_actors.durable.client.outcomes import not_found
-from holon_actors.durable.client.records import read_records
+from holon_actors.durable.client.records import read_records, records_to_stop
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, Record, Resumption, keys, request_to
+from holon_actors.durable.rows import (
+    Head,
+    JobRows,
+    Peers,
+    Record,
+    Resumption,
+    decisions,
+    keys,
+    request_to,
+)
 from holon_actors.jobs import FINISHED
 
-__all__ = ["find_job", "resume_tree", "terminate_tree"]
+__all__ = [
+    "cancel_job",
+    "find_job",
+    "plan_resume",
+    "read_peers",
+    "resume_tree",
+    "terminate_tree",
+    "write_resumes",
+]
 
 _AT_ONCE = 256  # descendants that are terminated
 
@@ -34,6 +51,40 @@ async def _children_of(
     return {record: row and JobRows.of(row) for record, row in zip(records, rows, strict=True)}
 
 
+async def read_peers(connection: StoreConnection) -> Peers:
+    """Return the running engines."""
+    snapshot = await connection.read([keys.under(keys.LEASES)])
+    return Peers.of(snapshot.rows[0], snapshot.now)
+
+
+# --- cancelling ---
+
+
+async def cancel_job(
+    connection: StoreConnection, job: JobRows, retention_s: float
+) -> tuple[Head, bool]:
+    """Store the request to cancel a job, which passes it on to its children. One that has not
+    started is cancelled at once. Returns its row, and False if it was finished or cancelled before.
+    """
+    while True:
+        head = job.head
+        row_version = connection.new_row_version()
+        if head.status in FINISHED or head.stopping:
+            return head, False
+        if head.owner is not None:
+            request = keys.messages(head.id, head.nonce)
+            return head, await connection.write(request_to(head, request, row_version))
+        records = None
+        if head.status == "paused":
+            records = await records_to_stop(connection, head, await read_peers(connection))
+        decisions.wake(job, connection.now(), retention_s, cancel=True, records=records)
+        if await connection.write(job.write(row_version)):
+            return head, True
+        (row,) = await connection.get([keys.head(head.id)])
+        if row is None or (job := JobRows.of(row)).head.nonce != head.nonce:
+            return head, False
+
+
 # --- resuming ---
 
 
@@ -43,16 +94,32 @@ async def resume_tree(connection: StoreConnection, job_id: str, *, force: bool) 
     """
     while True:
         job = await find_job(connection, job_id)
-        # Children first, so that a parent never finds the old outcome of one.
-        for generation in reversed(await _plan_resume(connection, job, force=force)):
-            writes = [each.write(connection.new_row_version()) for each in generation]
-            if not all(await asyncio.gather(*map(connection.write, writes))):
-                break
-        else:
+        if all(await write_resumes(connection, [await plan_resume(connection, job, force=force)])):
             return job.head
 
 
-async def _plan_resume(
+async def write_resumes(
+    connection: StoreConnection, plans: Sequence[Sequence[Sequence[JobRows]]]
+) -> list[bool]:
+    """Carry out plans in their order. The result for one is False if a job of it has changed.
+
+    Children go first, so that a parent never finds the old outcome of one.
+    """
+    applied = [True] * len(plans)
+    for depth in reversed(range(max(map(len, plans), default=0))):
+        jobs = [
+            (at, job)
+            for at, plan in enumerate(plans)
+            if applied[at] and depth < len(plan)
+            for job in plan[depth]
+        ]
+        writes = [connection.write(job.write(connection.new_row_version())) for _, job in jobs]
+        for (at, _), is_applied in zip(jobs, await asyncio.gather(*writes), strict=True):
+            applied[at] &= is_applied
+    return applied
+
+
+async def plan_resume(
     connection: StoreConnection, job: JobRows, *, force: bool
 ) -> list[list[JobRows]]:
     """Return the changed jobs by their depth, without writing anything."""
@@ -92,7 +159,7 @@ async def _prepare_resume(
         later = [each for each in records if each.resume_with_force is False]
         for child in (await _children_of(connection, later)).values():
             if child is not None and child.head.status == "failed":
-                await _plan_resume(connection, child, force=False)  # it raises if that needs force
+                await plan_resume(connection, child, force=False)  # it raises if that needs force
     return following
 
 

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from collections.abc import Sequence
 
 from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, QueueState, keys, pack, unpack
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import ABSENT, Write
 
-__all__ = ["IF_QUEUED", "IfQueued", "KeyedSubmits", "why_held"]
-
-IfQueued = Literal["append", "skip", "replace"]
-IF_QUEUED = ("append", "skip", "replace")
+__all__ = ["KeyedSubmits", "why_held"]
 
 _POSTPONED_MAX = 10  # times the delay, from the first submit
 
@@ -25,20 +23,26 @@ class KeyedSubmits:
         self._connection = connection
         self._last = 0.0
 
-    async def next_time(self, head: Head) -> float:
-        """Return the store's time, or a little more, so that a job is behind all of its queue that
-        were stored before. An estimate would depend on the clock of the client.
+    async def next_times(self, heads: Sequence[Head]) -> list[float]:
+        """Return increasing times from the store's on, so that each job is behind all of its queue
+        that were stored before. An estimate would depend on the clock of the client.
         """
-        assert head.key is not None
-        prefix = keys.backlog(head.flow, head.key) + keys.priority(head.priority)
-        snapshot = await self._connection.read([keys.under(prefix, 1)._replace(reverse=True)])
-        last = [keys.time_of(row.key[len(prefix) :]) for row in snapshot.rows[0]]
-        self._last = max(snapshot.now, max([self._last, *last]) + 2e-6)
-        return self._last
+        prefixes = {
+            keys.backlog(head.flow, head.key) + keys.priority(head.priority): None
+            for head in heads
+            if head.key is not None
+        }
+        ranges = [keys.under(prefix, 1)._replace(reverse=True) for prefix in prefixes]
+        snapshot = await self._connection.read(ranges)
+        for prefix, rows in zip(prefixes, snapshot.rows, strict=True):
+            self._last = max([self._last, *(keys.time_of(row.key[len(prefix) :]) for row in rows)])
+        times = []
+        for _ in heads:
+            self._last = max(snapshot.now, self._last + 2e-6)
+            times.append(self._last)
+        return times
 
-    async def create_unless_queued(
-        self, job: NewJob, delay_s: float, timeout_s: float | None, *, replace: bool
-    ) -> Head:
+    async def create_unless_queued(self, job: NewJob, options: SubmitOptions) -> Head:
         """Return the queue's job that was submitted in this way and has not started, or store one.
 
         One row of the queue names that job, and guards its creation.
@@ -47,22 +51,22 @@ class KeyedSubmits:
         assert job.head.key is not None
         key = keys.unique_job(job.head.flow, job.head.key)
         while True:
-            now = await self.next_time(job.head)
+            (now,) = await self.next_times([job.head])
             (row,) = await connection.get([key])
             (found,) = await connection.get([keys.head(unpack(row.value)[0])]) if row else [None]
             queued = JobRows.of(found) if found else None
             if queued is not None and queued.head.nonce == job.head.nonce:
                 return queued.head  # a write without a response was applied
             if queued is not None and _has_not_started(queued.head):
-                if not replace:
+                if options.if_queued == "skip":
                     return queued.head
-                _replace(queued, job, now, delay_s, timeout_s)
+                _replace(queued, job, now, options)
                 if await connection.write(queued.write(connection.new_row_version())):
                     return queued.head
                 continue
             attempt = job.attempt()
             attempt.head.is_unique = True
-            attempt.schedule(now, delay_s=delay_s, timeout_s=timeout_s)
+            attempt.schedule(now, delay_s=options.delay_from(now), timeout_s=options.timeout_s)
             write = attempt.write(connection.new_row_version())
             puts = [(write.key, attempt.head.packed()), *write.puts]
             expected = ABSENT if row is None else row.stamp
@@ -77,15 +81,15 @@ def _has_not_started(head: Head) -> bool:
     return head.is_unique and not head.has_started and head.status not in FINISHED
 
 
-def _replace(
-    queued: JobRows, new: NewJob, now: float, delay_s: float, timeout_s: float | None
-) -> None:
+def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -> None:
     head = queued.head
-    for name in ("digests", "caller", "priority", "version", "any_version", "span"):
+    for name in ("digests", "caller", "priority", "version", "any_version", "span", "tags"):
         setattr(head, name, getattr(new.head, name))
     queued.put(keys.job_input(head.id), new.given.packed())
-    start = max(min(now + delay_s, head.created_at + _POSTPONED_MAX * delay_s), now)
-    head.timeout_s = timeout_s
+    start = now + options.delay_from(now)
+    if options.start_at is None:
+        start = max(min(start, head.created_at + _POSTPONED_MAX * options.delay_s), now)
+    head.timeout_s = timeout_s = options.timeout_s
     head.deadline = None if timeout_s is None else start + timeout_s
     if start > now:
         head.ready_at = None
@@ -96,7 +100,11 @@ def _replace(
 
 
 async def why_held(connection: StoreConnection, head: Head) -> str:
-    """Return the limit that holds a queued job back, or an empty string."""
+    """Return what holds a queued job back, or an empty string."""
+    if not head.is_in_progress and any(
+        await connection.get([keys.SUSPENDED + keys.text(head.flow)])
+    ):
+        return "suspend"
     if head.held_by is not None:
         return f"its next step waits for a limit: {head.held_by}"
     if head.key is None or not head.needs_place or head.ready_at is None:

@@ -5,26 +5,26 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.codec import encode_input, values
+from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import compiled
 from holon_actors.durable.rows import Head, JobInput, JobRows, JobSpan, Record, child_nonce, keys
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.serving.catalog import Catalog
+from holon_actors.serving.errors import KeyReused
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import require
 
 __all__ = [
-    "ID_MAX",
     "NewJob",
     "cancelled_child",
     "check_can_be_job",
-    "check_id",
     "child_job",
+    "flow_and_name",
     "new_job",
 ]
-
-ID_MAX = 512
 
 
 class NewJob(JobRows):
@@ -52,12 +52,20 @@ class NewJob(JobRows):
         if head.key is not None:
             head.due_at = now + delay_s
 
+    def schedule_as(self, options: SubmitOptions, now: float, connection: StoreConnection) -> None:
+        """Set the job's times for a submit. A duration is never too short, even if clocks drift."""
+        delay_s = options.delay_from(now)
+        if options.delay_s:
+            delay_s = max(connection.due_in(delay_s) - now, delay_s)
+        self.schedule(now, delay_s=delay_s, timeout_s=options.timeout_s)
+
     def set_parent(self, parent: Head) -> None:
         """Make it a child job."""
         self.head.parent = [parent.id, parent.nonce]
         self.head.root = parent.tree
         self.head.priority = parent.priority
         self.head.key = parent.key
+        self.head.tags = parent.tags
         if parent.key is not None:
             self.head.shared_places = sorted({parent.flow, *(parent.shared_places or ())})
 
@@ -67,12 +75,12 @@ class NewJob(JobRows):
         has_same_input = not set(other.digests).isdisjoint(head.digests)
         return has_same_input and (other.flow, other.key) == (head.flow, head.key)
 
-
-def check_id(setting: str, text: object) -> None:
-    """Raise `ConfigError` unless this is a string of 1 to 512 characters."""
-    is_valid = isinstance(text, str) and 0 < len(text) <= ID_MAX
-    shown = f"{text[:40]}..." if isinstance(text, str) and len(text) > ID_MAX else text
-    require(setting, shown, is_valid, f"a string of 1 to {ID_MAX} characters")
+    def check_same_as(self, other: Head) -> None:
+        """Raise `KeyReused` unless a job with this one's id is the same."""
+        if not self.is_same_as(other):
+            error = KeyReused(other.id)
+            error.args = (f"the job id {other.id!r} is used for another flow, key or input",)
+            raise error
 
 
 def new_job(
@@ -90,7 +98,7 @@ def new_job(
 
     Raises `FlowInputError`, `CodecError`, `NameNeeded` and `ConfigError`.
     """
-    flow, name = _flow_and_name(target, name)
+    flow, name = flow_and_name(target, name)
     encoded = encode_input(flow, data, is_valid=is_valid)
     head = Head(
         id=job_id,
@@ -104,7 +112,7 @@ def new_job(
     return _of_this_call(head, encoded.data)
 
 
-def _flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None, str]:
+def flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None, str]:
     """Return the flow of a job, or None if it is given by name, and its name in the store."""
     is_name = isinstance(target, str) and bool(target)
     require("submit(flow)", target, is_name or callable(target), "a flow or the name of one")

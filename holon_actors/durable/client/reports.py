@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from holon_actors.durable.codec import values
@@ -80,6 +80,8 @@ class DurableJobDetails:
     caller: str | None = None
     paused_child: str | None = None  # the id of a descendant, for the reason "child-paused"
     unread_events: Sequence[UnreadEvent] = ()  # at most 100
+    progress: Any = None  # the last value of `flows.set_progress`
+    input: Any = field(default=None, repr=False)  # with your classes, if this process has them
 
 
 def info_of(head: Head) -> JobInfo:
@@ -97,6 +99,8 @@ def info_of(head: Head) -> JobInfo:
         finished_at=head.stopped_at if is_finished else None,
         retries=head.retries,
         error=f"{head.pause_reason}: {head.error}" if head.pause_reason else head.error,
+        key=head.key,
+        tags=tuple(head.tags or ()),
     )
 
 

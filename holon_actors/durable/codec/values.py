@@ -385,6 +385,21 @@ def load_input(data: bytes, flow: Flow[Any, Any]) -> Any:
         raise
 
 
+def load_as_given(data: bytes) -> Any:
+    """Return a job's stored input in the form in which it can be submitted. It has the classes
+    that this process knows, and is plain data otherwise.
+    """
+    try:
+        value = load_as(data, Any)
+    except CodecError:
+        return load_plain(data, allow_nan=True)
+    if type(value) is ExternalInput:
+        value = value.value
+    if type(value) is CallArguments:
+        return _plain_arguments(_arguments_of(value))
+    return dict(value) if type(value) is NamedInput else value
+
+
 def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
     with suppress(FlowInputError):
         return _coerced(flow, _load(data, "checked", exact=True))

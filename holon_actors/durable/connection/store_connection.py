@@ -149,10 +149,17 @@ class StoreConnection:
         """Commit a write alone, without waiting for those in the queue. The result is False if the
         guarded row has another version than expected, also if a failed attempt was applied.
         """
+        (is_applied,) = await self.commit_now([write], retry_config_errors=retry_config_errors)
+        return is_applied
+
+    async def commit_now(
+        self, writes: Sequence[Write], *, retry_config_errors: bool = False
+    ) -> Sequence[bool]:
+        """Like `write_now`, for writes that have to be in one commit. They share no key."""
         failed = 0
         while True:
             try:
-                (is_applied,) = await self.store.commit([write])
+                applied = await self.store.commit(writes)
             except (StoreFailure, ConfigError) as error:
                 if isinstance(error, ConfigError) and not retry_config_errors:
                     raise
@@ -160,7 +167,7 @@ class StoreConnection:
                 await self._back_off("write_now", error, failed)
             else:
                 self._note_success("write_now")
-                return is_applied
+                return applied
 
     def _start_committer(self) -> None:
         if self._committer is None:

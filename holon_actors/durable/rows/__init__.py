@@ -1,6 +1,6 @@
 """The rows of a store: their keys, their values, and how they change. No I/O."""
 
-from holon_actors.durable.rows import decisions, entity_layouts, keys
+from holon_actors.durable.rows import decisions, entity_layouts, keys, output_rows, schedule_rows
 from holon_actors.durable.rows.entity_layouts import (
     DEAD_LETTERS,
     EMPTY_HEADS,
@@ -38,8 +38,9 @@ from holon_actors.durable.rows.layouts import (
     pack,
     unpack,
 )
+from holon_actors.durable.rows.output_rows import OutputBuffer, OutputState, Source
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.resuming import Resumption, needs_force
+from holon_actors.durable.rows.resuming import Exhaustion, Resumption, needs_force
 from holon_actors.durable.rows.schedule_layouts import (
     SCHEDULING,
     ScheduleRow,
@@ -67,6 +68,7 @@ __all__ = [
     "DeadLetter",
     "EntityHead",
     "Event",
+    "Exhaustion",
     "Head",
     "JobInput",
     "JobRows",
@@ -77,6 +79,8 @@ __all__ = [
     "Lease",
     "Name",
     "Outcome",
+    "OutputBuffer",
+    "OutputState",
     "Peers",
     "QueueState",
     "Record",
@@ -84,6 +88,7 @@ __all__ = [
     "Resumption",
     "ScheduleRow",
     "SendId",
+    "Source",
     "Stored",
     "Submitted",
     "Times",
@@ -101,10 +106,12 @@ __all__ = [
     "moment_of",
     "needs_force",
     "notice_for",
+    "output_rows",
     "pack",
     "request_to",
     "schedule_key",
     "schedule_of",
+    "schedule_rows",
     "time_of",
     "unpack",
 ]

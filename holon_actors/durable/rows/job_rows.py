@@ -45,8 +45,16 @@ def child_nonce(parent: Head, child_id: str) -> bytes:
 def _index_rows(head: Head) -> dict[bytes, bytes]:
     name = keys.text(head.id)
     reference = pack(head.id, head.nonce)
-    created = keys.time(head.created_at) + name
-    rows = {keys.listed(head.status, head.flow) + created: reference}
+    rows = {}
+    if not head.is_being_deleted:
+        entry = keys.text(head.status) + keys.text(head.flow) + keys.time(head.created_at) + name
+        rows[keys.LISTS + entry] = reference
+        if head.key is not None:
+            rows[keys.lists_of_key(head.key) + entry] = reference
+        for tag in head.tags or ():
+            rows[keys.lists_of_tag(tag) + entry] = reference
+    if head.parent is not None:
+        rows[keys.children(*head.parent) + head.nonce] = reference
     if head.has_place and head.key is not None:
         rows[keys.places(head.flow, head.key) + head.nonce] = reference
     if head.owner is not None:
@@ -88,6 +96,8 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
         due = (head.ready_at, version, head.priority, head.due_at, ready)
         return {key: pack(head.id, head.nonce, *due)}
     rows = {ready: pack(head.id, head.nonce, head.ready_at)}
+    if head.is_in_progress:
+        rows[keys.in_progress(head.flow) + version + by_age] = rows[ready]
     if head.stopping:
         rows[keys.STOPPING + name] = pack(head.id, head.flow, version)
     return rows
@@ -214,7 +224,7 @@ class JobRows:
     def _state(self) -> tuple[object, ...]:
         head = self.head
         times = (head.ready_at, head.wake_at, head.deadline, head.expires_at, head.stopped_at)
-        queue = (head.version, head.any_version, head.priority, head.held_by)
+        queue = (head.version, head.any_version, head.priority, head.held_by, head.tags)
         return head.status, head.owner, head.stopping, queue, times
 
     # --- changes of state ---
@@ -227,6 +237,7 @@ class JobRows:
         head.wake_at = None
         head.status = "running"
         head.has_started = True
+        head.starts_again = False
         head.has_place |= head.needs_place
         self._forget_stop()
 
@@ -236,6 +247,7 @@ class JobRows:
         head.owner = None
         head.wake_at = None
         head.ready_at = now if head.ready_at is None else head.ready_at
+        head.starts_again |= head.status == "failed"
         head.status = "waiting" if head.status == "waiting" else "queued"
         self._forget_stop()
 

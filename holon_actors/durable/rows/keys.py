@@ -1,8 +1,11 @@
 """The keys of a store, in format 1. The first byte shows what a row is for.
 
     j ID h | i | o | r SEQ | v SEQ    a job: its row, input, outcome, records, large results
-    m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones
+    j ID hs | p | s LAST              its output and progress, see `output_rows`
+    m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones,
+                                      d its children
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
+    f FLOW VERSION PRIORITY TIME ID   those of them that continue while their flow is suspended
     t ID                              those of them that are being stopped
     w FLOW VERSION NAME PRIORITY ...  lanes: the turns of keys, or the jobs that wait for a limit
     b | h | k | d FLOW KEY ...        the queue of a key: backlog, places, state, `if_queued`
@@ -10,14 +13,16 @@
     s TIME ...                        timer rows, and (at time 0) markers of new rows in an inbox
     o ENGINE ID                       the jobs that an engine owns
     l STATUS FLOW TIME ID             all jobs, for lists
+    a k KEY | a t TAG, then as `l`    the jobs with a key, or with a tag
     p FLOW TIME ID                    the jobs that are paused because their flow has changed
     u NONCE NONCE                     the paused child jobs, by their topmost ancestor
     x TIME ...                        what expires
     e ENGINE                          leases
     g STEP NUMBER                     the slots of `global_concurrency`
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
-    v s FLOW                          the flows that take secrets
-    c NAME                            schedules
+    v s FLOW | v p FLOW               the flows that take secrets, and those that are suspended
+    c NAME                            the schedules that engines declare
+    r NAME | y ...                    stored schedules, see `schedule_rows`
 
 Capital letters are for entities, see `entity_layouts`. A long string is shortened in a key, so a
 row that refers to a job has the id in its value.
@@ -31,6 +36,7 @@ from holon_actors.storage.store import Range
 
 BACKLOGS = b"b"
 EXPIRIES = b"x"
+IN_PROGRESS = b"f"
 LANES = b"w"
 LEASES = b"e"
 LISTS = b"l"
@@ -39,6 +45,7 @@ OWNED = b"o"
 QUEUE = b"q"
 SCHEDULES = b"c"
 STOPPING = b"t"
+SUSPENDED = b"vp"
 TIMED_NOTICES = b"z"
 TIMERS = b"s"
 TURNS = ""  # the name of their lane
@@ -142,9 +149,19 @@ def events(job_id: str, nonce: bytes, name: str | None = None) -> bytes:
     return inbox(job_id, nonce) + b"e" + (b"" if name is None else text(name))
 
 
+def event_keys(job_id: str, nonce: bytes) -> bytes:
+    """Return the prefix of the rows of `event_key`."""
+    return inbox(job_id, nonce) + b"k"
+
+
 def event_key(job_id: str, nonce: bytes, name: str, key: str | None) -> bytes:
     """Return the key of the row that records that an event with this key has been stored."""
-    return inbox(job_id, nonce) + b"k" + text(name) + text(key or "")
+    return event_keys(job_id, nonce) + text(name) + text(key or "")
+
+
+def children(job_id: str, nonce: bytes) -> bytes:
+    """Return the prefix of the rows that name a job's children. The nonce of one follows it."""
+    return inbox(job_id, nonce) + b"d"
 
 
 def invalid_events(job_id: str, nonce: bytes) -> bytes:
@@ -172,6 +189,11 @@ def paused_in(tree: bytes) -> bytes:
 def queue(flow: str) -> bytes:
     """Return the prefix of the jobs of a flow that are ready to run."""
     return QUEUE + text(flow)
+
+
+def in_progress(flow: str) -> bytes:
+    """Return the prefix of those jobs in a flow's `queue` that a suspension does not hold back."""
+    return IN_PROGRESS + text(flow)
 
 
 def version(value: str | None, *, is_any: bool) -> bytes:
@@ -232,6 +254,16 @@ def owned(engine: str) -> bytes:
 def listed(status: str, flow: str | None = None) -> bytes:
     """Return the prefix of the jobs with a status, of one flow or of all."""
     return LISTS + text(status) + (b"" if flow is None else text(flow))
+
+
+def lists_of_key(key: str) -> bytes:
+    """Return what takes the place of `LISTS` for the jobs with a key."""
+    return b"ak" + text(key)
+
+
+def lists_of_tag(tag: str) -> bytes:
+    """Return what takes the place of `LISTS` for the jobs with a tag."""
+    return b"at" + text(tag)
 
 
 def changed(flow: str) -> bytes:

@@ -1,5 +1,5 @@
-"""What the rows of a store hold, in format 1. The row of a job with a key has format 2, so that
-0.2.0 leaves it alone.
+"""What the rows of a store hold, in format 1. The row of a job with a key or tags has format 2,
+so that 0.2.0 leaves it alone.
 
 A row is a MessagePack list: the format number, then the fields of its class in order. New fields
 go at the end and have a default, as an older engine ignores and drops them. The values of users are
@@ -127,15 +127,24 @@ class Head(Layout):
     shared_places: list[str] | None = None  # the flows of its ancestors
     is_unique: bool = False  # it was submitted with `if_queued`
     span: list[Any] | None = None  # a `JobSpan`, if the job belongs to a trace
+    tags: list[str] | None = None
+    starts_again: bool = False  # it has failed and was resumed, and has not been claimed since
+    deletes_descendants: bool = False  # it is being deleted by a caller, and not for its expiry
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
     def packed(self, format_number: int = FORMAT) -> bytes:
         """Return the value of the row."""
-        return Layout.packed(self, format_number if self.key is None else _KEYED_FORMAT)
+        is_plain = self.key is None and self.tags is None
+        return Layout.packed(self, format_number if is_plain else _KEYED_FORMAT)
+
+    @property
+    def is_in_progress(self) -> bool:
+        """True if the unfinished job has started, so that a claim only continues it."""
+        return self.has_started and not self.starts_again
 
     @property
     def is_being_deleted(self) -> bool:
-        """True once some rows of the expired job may be gone."""
+        """True once some rows of the job may be gone."""
         return self.expires_at == 0
 
     @property
@@ -204,6 +213,10 @@ class Record(Layout):
     size: int = 0  # of a large result in bytes; 0 if an engine of 0.2.0 has written the record
     dropped_attempts: int = 0  # later ones with its key, whose records a `retry` has deleted
     last_number: int = 0  # of the job's sequence, when it replaced the records of such attempts
+    # Of the backoff of a `retry`. By key, the starts in deleted records that no other one counts.
+    dropped_starts: dict[str, int] | None = None
+    exhaustion: list[Any] | None = None  # an `Exhaustion`, if that has led to the job's failure
+    uncounted: int = 0  # the failures before a `resume`, which use up none of the attempts
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod

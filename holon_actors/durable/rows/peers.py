@@ -47,6 +47,8 @@ class Peers:
             return ""
         for lease in self.leases:
             for name, labels in lease.missing_labels:
+                if name == head.flow and not labels:
+                    return f"the engines with flow {name!r} are exclusive, and it requires no label"
                 if name == head.flow:
                     missing_labels = ", ".join(labels)
                     return f"no running engine with flow {name!r} has the labels {missing_labels}"

@@ -1,0 +1,177 @@
+"""Lists and counts the jobs that match a filter.
+
+The store has a list for each status and flow, in the order of submission: of all jobs, of those
+with each key, and of those with each tag. A filter reads only the lists that it selects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from heapq import merge
+from itertools import islice
+
+from holon_actors.durable.client.unreadable import Unreadable
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Head, keys, unpack
+from holon_actors.jobs import STATUSES
+from holon_actors.storage.store import Range
+
+__all__ = ["JobFilter", "JobLists", "position_of"]
+
+_PAGE = 1_000  # jobs
+_FIRST_COUNT = 1_000  # rows, up to which the lists of a key and a tag are compared at first
+
+
+@dataclass(frozen=True, slots=True)
+class JobFilter:
+    """Selects the jobs that match all fields. They were submitted at `since` or later, and before
+    `until`.
+    """
+
+    statuses: Sequence[str] = STATUSES
+    flow: str | None = None
+    key: str | None = None
+    tag: str | None = None
+    since: float | None = None
+    until: float | None = None
+
+    def matches(self, head: Head) -> bool:
+        """Return whether a job is selected."""
+        submitted = keys.time(head.created_at)
+        return (
+            head.status in self.statuses
+            and self.flow in (None, head.flow)
+            and self.key in (None, head.key)
+            and (self.tag is None or self.tag in (head.tags or ()))
+            and (self.since is None or submitted >= keys.time(self.since))
+            and (self.until is None or submitted < keys.time(self.until))
+            and not head.is_being_deleted
+        )
+
+    def range_of(self, prefix: bytes, before: bytes | None = None) -> Range:
+        """Return the selected part of a list, newest first."""
+        start = prefix if self.since is None else prefix + keys.time(self.since)
+        end = keys.after(prefix) if self.until is None else prefix + keys.time(self.until)
+        if before:
+            end = min(end, prefix + before)
+        return Range(start, max(start, end), reverse=True)
+
+
+def position_of(submitted_at: float, job_id: str) -> bytes:
+    """Return the position of a job in all its lists."""
+    return keys.time(submitted_at) + keys.text(job_id)
+
+
+class JobLists:
+    """The lists of a store. The time for a page does not depend on how many jobs are stored."""
+
+    def __init__(self, connection: StoreConnection) -> None:
+        self._connection = connection
+        self._unreadable = Unreadable()
+
+    async def newest(
+        self, limit: int, selected: JobFilter, before: bytes | None = None
+    ) -> list[Head]:
+        """Return the newest jobs, of those whose position is below `before`."""
+        found: list[Head] = []
+        has_both = selected.key is not None and selected.tag is not None
+        page_size = _PAGE if has_both else min(limit, _PAGE)
+        async for heads in self.pages(selected, before, page_size):
+            found += heads
+            if len(found) >= limit:
+                break
+        return found[:limit]
+
+    async def count(self, selected: JobFilter) -> int:
+        """Return the number of jobs."""
+        if selected.key is not None and selected.tag is not None:
+            return sum([len(heads) async for heads in self.pages(selected)])
+        return await self._count(selected, await self.prefixes(selected))
+
+    async def pages(
+        self, selected: JobFilter, before: bytes | None = None, size: int = _PAGE
+    ) -> AsyncIterator[list[Head]]:
+        """Yield the jobs, newest first. Each page is of one snapshot of all lists, so a job that
+        moves to another selected status is found once. Raises `StoreUnavailable`.
+        """
+        connection = self._connection
+        prefixes = await self.prefixes(selected)
+        while prefixes:
+            ranges = [selected.range_of(each, before)._replace(limit=size) for each in prefixes]
+            async with connection.time_limit():
+                snapshot = await connection.read(ranges)
+                lists = [
+                    [(row.key[len(prefix) :], row.value) for row in rows]
+                    for prefix, rows in zip(prefixes, snapshot.rows, strict=True)
+                ]
+                found = [*islice(merge(*lists, reverse=True), size)]
+                rows = await connection.get([keys.head(unpack(value)[0]) for _, value in found])
+            jobs = map(self._unreadable.job_of, rows)
+            yield [
+                job.head
+                for (position, _), job in zip(found, jobs, strict=True)
+                if job is not None and selected.matches(job.head)
+                if position_of(job.head.created_at, job.head.id) == position  # not a later job
+            ]
+            if len(found) < size:
+                return
+            before = found[-1][0]
+
+    async def prefixes(self, selected: JobFilter) -> list[bytes]:
+        """Return the prefixes of the lists that have all selected jobs. With both a key and a tag,
+        they are those of the one with fewer jobs.
+        """
+        roots = [] if selected.key is None else [keys.lists_of_key(selected.key)]
+        roots += [] if selected.tag is None else [keys.lists_of_tag(selected.tag)]
+        choices = [await self._prefixes_in(root, selected) for root in roots or [keys.LISTS]]
+        limit = _FIRST_COUNT
+        while len(choices) > 1:
+            counts = [await self._count(selected, each, limit) for each in choices]
+            if min(counts) < limit:
+                return choices[counts.index(min(counts))]
+            limit *= 8
+        return choices[0]
+
+    async def in_use(self, statuses: Sequence[str] = STATUSES) -> list[bytes]:
+        """Return the prefix of each status and flow that has jobs."""
+        flows = await self._flows(keys.LISTS, statuses)
+        return [prefix for prefixes in flows.values() for prefix in prefixes]
+
+    async def _prefixes_in(self, root: bytes, selected: JobFilter) -> list[bytes]:
+        statuses = selected.statuses
+        if selected.flow is None:
+            async with self._connection.time_limit():
+                names = [*await self._flows(root, statuses)]
+        else:
+            names = [keys.text(selected.flow)]
+        return [root + keys.text(status) + name for name in names for status in statuses]
+
+    async def _count(
+        self, selected: JobFilter, prefixes: Sequence[bytes], limit: int | None = None
+    ) -> int:
+        ranges = [Range(*selected.range_of(each)[:2], limit) for each in prefixes]
+        async with self._connection.time_limit():
+            return sum((await self._connection.read([], ranges)).counts)
+
+    async def _flows(self, root: bytes, statuses: Sequence[str]) -> dict[bytes, list[bytes]]:
+        """Return the flows that have jobs, as parts of keys, each with the prefixes of its lists.
+        Each read has all statuses, or it would miss a job whose status changes meanwhile.
+        """
+        found: dict[bytes, list[bytes]] = {}
+        lists = [root + keys.text(each) for each in statuses]
+        start = b""
+        while True:
+            snapshot = await self._connection.read(
+                [Range(prefix + start, keys.after(prefix), 1) for prefix in lists]
+            )
+            firsts = {
+                prefix: keys.with_next_text(rows[0].key, prefix)[len(prefix) :]
+                for prefix, rows in zip(lists, snapshot.rows, strict=True)
+                if rows
+            }
+            if not firsts:
+                return found
+            name = min(firsts.values())
+            found[name] = [prefix + name for prefix, first in firsts.items() if first == name]
+            start = keys.after(name)

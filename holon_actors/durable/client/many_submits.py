@@ -1,0 +1,114 @@
+"""Stores many new jobs in their order, in few commits."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from itertools import groupby
+
+from holon_actors.durable.client.keyed_jobs import KeyedSubmits
+from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Head, keys, schedule_of
+
+__all__ = ["ManySubmits"]
+
+_COMMIT_JOBS = 1_000
+_COMMIT_BYTES = 4 << 20
+
+
+class ManySubmits:
+    """Jobs that differ only in their ids, inputs, keys and tags. `submit` stores a single one.
+
+    Each commit has a time limit of its own, and begins when the last one has been applied.
+    """
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        keyed: KeyedSubmits,
+        options: SubmitOptions,
+        submit: Callable[[NewJob, SubmitOptions], Awaitable[Head]],
+    ) -> None:
+        self._connection = connection
+        self._keyed = keyed
+        self._options = options
+        self._submit = submit
+
+    async def store(self, jobs: Sequence[NewJob], *, has_own_ids: bool) -> list[Head]:
+        """Return the row of each job. Raises `KeyReused` before it stores any, unless another
+        client takes an id meanwhile.
+        """
+        if self._options.if_queued != "append":
+            return await self._store_unless_queued(jobs)
+        first: dict[str, NewJob] = {}
+        for job in jobs:
+            job.check_same_as(first.setdefault(job.head.id, job).head)
+        stored: dict[str, Head] = {}
+        for batch in _batches([*first.values()] if has_own_ids else ()):
+            stored.update(await self._find(batch))
+        new = [job for job in first.values() if job.head.id not in stored]
+        for is_reserved, run in groupby(new, lambda job: schedule_of(job.head.id) is not None):
+            for batch in _batches([*run]):
+                stored.update(await (self._store_each if is_reserved else self._store)(batch))
+        return [stored[job.head.id] for job in jobs]
+
+    async def _find(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
+        """Return those that are stored. Raises `KeyReused`."""
+        async with self._connection.time_limit():
+            rows = await self._connection.get([keys.head(job.head.id) for job in jobs])
+        found = {}
+        for job, row in zip(jobs, rows, strict=True):
+            if row is not None and not (head := Head.of(row.value)).is_being_deleted:
+                job.check_same_as(head)
+                found[head.id] = head
+        return found
+
+    async def _store(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
+        connection = self._connection
+        attempts = [job.attempt() for job in jobs]
+        async with connection.time_limit():
+            times = await self._keyed.next_times([job.head for job in jobs])
+            for attempt, now in zip(attempts, times, strict=True):
+                attempt.schedule_as(self._options, now, connection)
+            writes = [each.write(connection.new_row_version()) for each in attempts]
+            applied = await connection.commit_now(writes)
+        stored = {each.head.id: each.head for each in attempts}
+        # Their ids are taken, perhaps by an attempt of this commit that got no response.
+        others = [job for job, is_applied in zip(jobs, applied, strict=True) if not is_applied]
+        found = await self._find(others)
+        missing = [job for job in others if job.head.id not in found]
+        return stored | found | await self._store_each(missing)
+
+    async def _store_each(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
+        return {job.head.id: await self._submit(job, self._options) for job in jobs}
+
+    async def _store_unless_queued(self, jobs: Sequence[NewJob]) -> list[Head]:
+        """Submit the jobs of each key one by one. Different keys share their commits."""
+        by_key: dict[str | None, list[NewJob]] = {}
+        for job in jobs:
+            by_key.setdefault(job.head.key, []).append(job)
+        queues = [*by_key.values()]
+        stored: dict[str, Head] = {}
+        for at in range(0, len(queues), _COMMIT_JOBS):
+            work = map(self._store_each, queues[at : at + _COMMIT_JOBS])
+            for found in await asyncio.gather(*work, return_exceptions=True):
+                if isinstance(found, BaseException):
+                    raise found
+                stored.update(found)
+        return [stored[job.head.id] for job in jobs]
+
+
+def _batches(jobs: Sequence[NewJob]) -> Iterator[list[NewJob]]:
+    batch: list[NewJob] = []
+    size = 0
+    for job in jobs:
+        batch.append(job)
+        size += len(job.given.value) + len(job.given.context or b"")
+        if len(batch) == _COMMIT_JOBS or size >= _COMMIT_BYTES:
+            yield batch
+            batch = []
+            size = 0
+    if batch:
+        yield batch
