@@ -96,6 +96,10 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         FlowGraph as FlowGraph,
         FlowNode as FlowNode,
     )
+    from holon_actors.flows.job_output import (
+        emit as emit,
+        set_progress as set_progress,
+    )
     from holon_actors.flows.loading import (
         load_flow as load_flow,
         load_flows as load_flows,
@@ -133,6 +137,9 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
     from holon_actors.flows.results import (
         Err as Err,
         Ok as Ok,
+    )
+    from holon_actors.flows.retrying import (
+        RetryAfter as RetryAfter,
     )
     from holon_actors.flows.schema import (
         coerce_input as coerce_input,

@@ -34,14 +34,17 @@ class Combinator(NamedTuple):
 
 def _retry_arguments(body: RetryBody) -> dict[str, Any]:
     policy = body.policy
-    classes = body.retry_on if isinstance(body.retry_on, tuple) else (body.retry_on,)
+    retry_on: Any = body.retry_on  # a function stays as it is, and so is not sent
+    if isinstance(retry_on, type | tuple):
+        classes = retry_on if isinstance(retry_on, tuple) else (retry_on,)
+        retry_on = [_class_name(cls) for cls in classes]
     return {
         "max_retries": policy.max_retries,
         "delay": policy.delay_s,
         "backoff": policy.backoff,
         "jitter": policy.jitter,
         "max_delay": policy.delay_max_s,
-        "retry_on": [_class_name(cls) for cls in classes],
+        "retry_on": retry_on,
     }
 
 

@@ -40,6 +40,7 @@ class Origin(NamedTuple):
     key: bytes | None = None
     timestamp_ms: int | None = None  # since 1970
     job_id: str | None = None  # of a coordinator's job
+    earlier_attempts: int = 0  # of a consumed record
 
 
 class StepInfo(NamedTuple):
@@ -142,7 +143,7 @@ def current_call() -> CallInfo:
     step, origin = current_step.get(), current_origin.get()
     caller, earlier = current_caller.get(), earlier_attempts.get()
     if step is None:
-        return CallInfo(caller, origin, origin.job_id, None, earlier + 1)
+        return CallInfo(caller, origin, origin.job_id, None, earlier + origin.earlier_attempts + 1)
     return CallInfo(caller, origin, step.job_id or None, step.job_key, earlier + step.attempt)
 
 

@@ -20,7 +20,12 @@ from typing import Any
 from holon_actors.flows import Context, Flow, FlowInputError
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
-from holon_actors.flows.running import current_caller, current_origin, current_step
+from holon_actors.flows.running import (
+    current_caller,
+    current_origin,
+    current_step,
+    earlier_attempts,
+)
 from holon_actors.flows.schema import ExternalInput, prepare_input
 from holon_actors.flows.shape import entry_of
 from holon_actors.flows.stages import is_durable
@@ -336,6 +341,8 @@ class FlowServer:
         current_origin.set(call.origin)
         if current_step.get() is not None:
             current_step.set(None)
+        if earlier_attempts.get():
+            earlier_attempts.set(0)
         if call.retried_above:
             retried_elsewhere.set(True)
         if self.jobs is not None:

@@ -43,7 +43,8 @@ def cause_of(error: BaseException) -> str:
 
 def retry_text(what: str, attempt: int, attempts_max: int, cause: str, delay_s: float) -> str:
     """Return the line for a retry. `attempt` is the one that has failed, counted from 1."""
-    when = f"in {delay_s:.3g} s" if delay_s > 0 else "at once"
+    seconds = f"{delay_s:.3g}" if delay_s < 100 else f"{delay_s:.0f}"
+    when = f"in {seconds} s" if delay_s > 0 else "at once"
     return f"{what} failed on attempt {attempt} of {attempts_max}, retrying {when}: {cause}"
 
 

@@ -21,6 +21,7 @@ from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
 from holon_actors.durable.rows import Reminder, SendId, Stored, UsedId, entity_layouts, keys
 from holon_actors.errors import Rejected
+from holon_actors.flows.retrying import asked_backoff
 from holon_actors.storage.store import Row
 
 if TYPE_CHECKING:
@@ -257,7 +258,8 @@ class Inbox:
         self._host.counts[buffer.name.type, "failed"] += 1
         text = error_text(dump_error(error))
         latest = self._host.connection.due_in(0)
-        attempts = buffer.fail(due.key, text, latest, is_final=isinstance(error, Rejected))
+        is_final = isinstance(error, Rejected)
+        attempts = buffer.fail(due.key, text, latest, is_final=is_final, asked=asked_backoff(error))
         if attempts is None:
             _log.warning(
                 "%s: a stored %s has failed, and is retried", buffer.name, due.kind, exc_info=error

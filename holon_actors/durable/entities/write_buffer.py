@@ -19,6 +19,7 @@ from holon_actors.durable.rows import (
     keys,
     pack,
 )
+from holon_actors.flows.retrying import Backoff
 from holon_actors.storage.store import ABSENT, Write
 
 __all__ = ["WriteBuffer"]
@@ -215,12 +216,15 @@ class WriteBuffer:
         if had_failed or reminder is not None:
             self._plan_wake()
 
-    def fail(self, key: bytes, error: str, latest: float, *, is_final: bool) -> int | None:
+    def fail(
+        self, key: bytes, error: str, latest: float, *, is_final: bool, asked: Backoff | None = None
+    ) -> int | None:
         """Count a failed attempt. Returns the number of attempts if it was the last one."""
         attempts: int = (self.head.failure[1] if self.head.failure else 0) + 1
         if is_final or attempts > len(RETRY_DELAYS_S):
             return attempts
-        self.head.failure = [key, attempts, latest + RETRY_DELAYS_S[attempts - 1], error]
+        delay_s = RETRY_DELAYS_S[attempts - 1] if asked is None else asked.seconds_from(latest)
+        self.head.failure = [key, attempts, latest + delay_s, error]
         self.is_changed = True
         self._plan_wake()
         return None

@@ -5,7 +5,7 @@ results.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 
 from holon_transports.errors import CodecError
 
@@ -19,6 +19,7 @@ from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import Call, Pause, pause_for
 from holon_actors.durable.rows import Event, Outcome, Record, keys
 from holon_actors.flows import FlowTimeout
+from holon_actors.flows.retrying import WAIT_MAX_S
 from holon_actors.serving.errors import OutcomeUnknown
 
 __all__ = ["Operations"]
@@ -98,8 +99,9 @@ class Operations:
                 seconds = subject.seconds
                 until = subject.until
             case "backoff":
-                seconds = subject(connection.local_time())
-                until = None
+                seconds, until = subject(connection.local_time())
+                if until is not None:
+                    until = min(until, connection.now() + WAIT_MAX_S)
             case _:
                 seconds = subject.timeout_s
                 until = None
@@ -126,13 +128,20 @@ class Operations:
                 self._run.pause(pause_for(error, f"the value of loop {call.name!r}", call.name))
                 return
             if record.kind == "backoff":
-                journal.drop_attempts(record, call.subject)
+                self._drop_attempts(record, call.subject)
             for each in journal.replay.finish_iteration(record):
                 journal.rows.discard(each)
             journal.succeed(record, data)
             record.name = call.name
             record.order = None
         self.results.append(call)
+
+    def _drop_attempts(self, backoff: Record, dropped: Mapping[Record, Record | None]) -> None:
+        replay = self._journal.replay
+        every = (each for record in dropped for each in replay.with_iteration(record))
+        uncounted = [each for each in every if dropped.get(each) is None or each.dropped_starts]
+        replay.starts.move_to(backoff, uncounted)
+        self._journal.drop_attempts(backoff, dropped)
 
     def launch(self) -> bool:
         """Launch the pending calls that need not wait. Returns True if there were any."""

@@ -3,6 +3,7 @@
 from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, Limit, Permit, Step
 from holon_actors.durable.replay.compiling import compiled, mark_as_message
 from holon_actors.durable.replay.handlers import is_supported as can_find_cleanup
+from holon_actors.durable.replay.job_loop import is_running_job_code
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.program import Finished, Program, ReadResult, pause_for
 from holon_actors.durable.replay.registry import Registry, flows_named_in
@@ -23,6 +24,7 @@ __all__ = [
     "can_find_cleanup",
     "compiled",
     "flows_named_in",
+    "is_running_job_code",
     "mark_as_message",
     "pause_for",
 ]

@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.durable.rows import Kind, Record
 from holon_actors.flows import Flow
+from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.rates import Rate
+from holon_actors.util.asyncio_private import running_loop
 
 if TYPE_CHECKING:
     from holon_actors.durable.replay.program import Program
@@ -28,6 +30,7 @@ __all__ = [
     "Step",
     "Watch",
     "current_place",
+    "run_at",
 ]
 
 LATE_ATTEMPT = "/retry "  # in the scope of the records that a `retry` may delete
@@ -161,6 +164,17 @@ class Place(NamedTuple):
 current_place: ContextVar[Place] = ContextVar("holon_job_place")
 
 
+async def run_at(place: Place, call: AsyncCall, value: Any) -> Any:
+    """Run a part at a place."""
+    outer = current_place.get()
+    current_place.set(place)
+    try:
+        return await call(value)
+    finally:
+        if running_loop() is place.program._loop:  # else the collector closes it
+            current_place.set(outer)
+
+
 @dataclass(slots=True, eq=False)
 class Call:
     """Something that the code of a job waits for. The fields match those of `Record`."""
@@ -172,7 +186,7 @@ class Call:
     place: Place
     future: asyncio.Future[Any]  # of the job's loop
     # For a step its `Step`, for a child its flow, for a wait its body, for a backoff a function
-    # that returns the seconds, and for a timeout the seconds and its `Watch`. For the "loop" call
+    # that returns its `Backoff`, and for a timeout the seconds and its `Watch`. For the "loop" call
     # of a `retry`, the records to delete.
     subject: Any = None
     value: Any = None

@@ -9,8 +9,8 @@ from functools import partial
 from typing import Any
 
 from holon_actors.durable.codec import value_digest, values
-from holon_actors.durable.replay.calls import Attempts, Call, Place, Watch, current_place
-from holon_actors.durable.replay.late_attempts import ATTEMPTS_KEPT, LateAttempts
+from holon_actors.durable.replay.calls import Place, Watch, current_place, run_at
+from holon_actors.durable.replay.retries import retrying, watch_cancellations
 from holon_actors.durable.replay.tasks import JobTask, current_job_task
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok
@@ -22,9 +22,8 @@ from holon_actors.flows.inputs import single
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.wiring import extend_path
 from holon_actors.serving.errors import OutcomeUnknown
-from holon_actors.util.asyncio_private import running_loop
 
-__all__ = ["combined", "run_at", "sleeping", "waiting_for_event"]
+__all__ = ["combined", "sleeping", "waiting_for_event"]
 
 AnyFlow = Flow[Any, Any]
 Calls = Sequence[AsyncCall]
@@ -36,17 +35,6 @@ def combined(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     if special is not None:
         return special(flow, calls, name)
     return flow.body.asynchronous(Wiring(flow.label, calls))
-
-
-async def run_at(place: Place, call: AsyncCall, value: Any) -> Any:
-    """Run a part at a place."""
-    outer = current_place.get()
-    current_place.set(place)
-    try:
-        return await call(value)
-    finally:
-        if running_loop() is place.program._loop:  # else the collector closes it
-            current_place.set(outer)
 
 
 def _in_scope(selector: object, call: AsyncCall, value: Any) -> Any:
@@ -83,66 +71,11 @@ def waiting_for_event(body: EventBody) -> AsyncCall:
 # --- failures ---
 
 
-def _watch_cancellations() -> Callable[[], bool]:
-    """Return a function that is True once a cancellation has reached the running task. An error is
-    then that of its cleanup, and no reason to do the work again.
-    """
-    task = current_job_task()
-    cancellations = current_place.get().program.code.cancellations
-    before = cancellations.last_delivery(task)
-    return lambda: (
-        cancellations.last_delivery(task) is not before and task not in cancellations.deferred
-    )
-
-
-def _retry(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
-    body: Any = flow.body
-    (call,) = calls
-
-    async def back_off(arguments: tuple[Callable[[float], float], int | None]) -> tuple[Call, Any]:
-        wait_s, failed = arguments
-        program = current_place.get().program
-        backoff = program.request("backoff", name, subject=wait_s, value=failed)
-        return backoff, await program.result_of(backoff)
-
-    async def run(value: Any) -> Any:
-        place = current_place.get()
-        attempts = Attempts(place.attempts)
-        inside = place._replace(attempts=attempts)
-        late: LateAttempts | None = None
-        failed = 0
-        is_cancelled = _watch_cancellations()
-        while True:
-            try:
-                return await run_at(inside, call, value)
-            except Exception as error:
-                failed += 1
-                is_final = isinstance(error, AnyOutcomeUnknown) or is_cancelled()
-                if is_final or not body._again(failed, error):
-                    raise
-                # Drawn and logged when the backoff starts, and so not again in a replay.
-                wait_s = partial(body._next_wait_s, failed, error)
-            if late is not None:
-                await run_at(inside, back_off, (wait_s, None))
-                inside = await late.drop_failed(failed)
-            else:
-                backoff, counted = await back_off(
-                    (wait_s, failed if failed >= ATTEMPTS_KEPT else None)
-                )
-                if counted is not None:  # a backoff that 0.2.0 has finished has no result
-                    failed = counted
-                    late = LateAttempts(inside, backoff, flow, value)
-                    inside = late.place_after(failed)
-            attempts.start_next()
-
-    return run
-
-
 def _fallback(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     first, other = calls
 
     async def run(value: Any) -> Any:
-        is_cancelled = _watch_cancellations()
+        is_cancelled = watch_cancellations()
         try:
             return await first(value)
         except Exception as error:
@@ -361,6 +294,9 @@ def _iterating(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         tasks: set[object] = set()
         inside = outer._replace(loop=record.seq, scope="", attempts=None)
         inside = inside._replace(task_sets=(*outer.task_sets, tasks))
+        if outer.is_retried:
+            earlier = outer.earlier_loops + program.replay.starts.of(record) - record.attempts
+            inside = inside._replace(earlier_loops=earlier)
         saved = done
         while times is None or done < times:
             inside = inside._replace(salt=f"{first.key.text}/{saved}")
@@ -387,7 +323,7 @@ _SPECIAL: dict[str, Callable[[AnyFlow, Calls, str], AsyncCall]] = {
     "race": _race,
     "reduce": _reduce,
     "repeat": _iterating,
-    "retry": _retry,
+    "retry": retrying,
     "shield": _shield,
     "split": _branches,
     "timeout": _timeout,

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.replay import combinators
-from holon_actors.durable.replay.calls import Limit, Permit, Step, current_place
+from holon_actors.durable.replay.calls import Limit, Permit, Step, current_place, run_at
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, identity
 from holon_actors.flows._body import AsyncCall, Wiring, lift
@@ -164,7 +164,7 @@ def _limited(call: AsyncCall, limits: tuple[Limit, ...]) -> AsyncCall:
         permits = [Permit(limit) for limit in limits if limit.key not in held]
         try:
             inside = place._replace(permits=(*place.permits, *permits))
-            return await combinators.run_at(inside, call, value)
+            return await run_at(inside, call, value)
         finally:
             place.program.unused += permits
 

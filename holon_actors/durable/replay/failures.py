@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from holon_actors.durable.replay.tasks import JobTask
-from holon_actors.durable.rows import Record
+from holon_actors.durable.rows import Exhaustion, Record
 
 __all__ = ["Causes", "Failures"]
 
@@ -45,6 +45,8 @@ class Failures:
         self._interrupted: dict[JobTask, _Branches] = {}  # by the cancellation of their creator
         self._part_of: dict[JobTask, _Branches] = {}
         self._with_record: dict[int, list[_Branches]] = {}
+        self._exhausted: dict[int, list[tuple[Record, Exhaustion]]] = {}  # by their causes
+        self.last_received: Record | None = None
 
     def mark(self, record: Record, error: Exception) -> Exception:
         """Return an error, marked as the failure of a record."""
@@ -94,7 +96,27 @@ class Failures:
             interrupted = self._interrupted.pop(task, None)
             if interrupted is not None and (error is not None or task.cancelled()):
                 branches.interrupted.append(interrupted)
-        return failed
+        return _without_backoffs(failed)
+
+    def retry_exhausted(
+        self, task: JobTask, error: Exception, backoff: Record, failed: int
+    ) -> None:
+        """Note that a `retry` raises an error after its last attempt. If no call has failed, as a
+        durable function has raised the error itself, the backoff stands for its cause.
+        """
+        causes = (
+            self._named_by([error]).failed or self._causes_in(self._started_by.get(task)).failed
+        )
+        if not causes:
+            self.mark(backoff, error)
+        cause = causes[0] if causes else backoff
+        last = self.last_received or backoff
+        # A `resume` repeats a cause, and so the last attempt. Without one, that fails again.
+        exhaustion = Exhaustion(cause.seq, failed - bool(causes), last.order, last.finished_at)
+        self._exhausted.setdefault(cause.seq, []).append((backoff, exhaustion))
+        if len(self._exhausted) > 2 * len(self._records):
+            known = self._exhausted
+            self._exhausted = {seq: each for seq, each in known.items() if seq in self._records}
 
     def timed_out(self, task: JobTask, timer: Record) -> None:
         """Note that a timeout has cancelled the branch that a task has started last."""
@@ -131,6 +153,18 @@ class Failures:
         ]
 
     # --- causes ---
+
+    def take_backoffs(self, causes: Causes) -> tuple[Causes, list[Record]]:
+        """Return the causes that are calls, and the backoffs of the retries that they have
+        exhausted. Those get their `exhaustion`, for the caller to store.
+        """
+        backoffs = []
+        for cause in (*causes.failed, *causes.replaced):
+            for backoff, exhaustion in self._exhausted.get(cause.seq, ()):
+                if cause.kind != "backoff" or cause in causes.failed:
+                    backoff.exhaustion = [*exhaustion]
+                    backoffs.append(backoff)
+        return Causes(*map(_without_backoffs, causes)), backoffs
 
     def unseen_by(self, main: JobTask) -> Causes:
         """Return the failures of branches that the cancelled function has not got to see."""
@@ -195,3 +229,7 @@ class Failures:
                     pending += [each.__context__, each.__cause__]
                     if isinstance(each, BaseExceptionGroup):
                         pending += each.exceptions[::-1]
+
+
+def _without_backoffs(records: list[Record]) -> list[Record]:
+    return [record for record in records if record.kind != "backoff"]

@@ -33,7 +33,7 @@ from holon_actors.util.asyncio_private import (
     silence_destruction,
 )
 
-__all__ = ["JobLoop", "Unwind", "is_internal"]
+__all__ = ["JobLoop", "Unwind", "is_internal", "is_running_job_code"]
 
 _LIBRARIES = (
     sysconfig.get_path("stdlib"),
@@ -276,6 +276,12 @@ def _line_of(frames: Iterable[tuple[FrameType, int]]) -> str:
     if not texts:
         return ""
     return f" at {texts[-1]}" + (f", called from {texts[0]}" if len(texts) > 1 else "")
+
+
+def is_running_job_code() -> bool:
+    """Return whether the caller is the code of a job that continues in this process."""
+    loop = running_loop()
+    return isinstance(loop, JobLoop) and not loop.is_unwinding
 
 
 def is_internal(frame: FrameType) -> bool:

@@ -53,8 +53,10 @@ class Replay:
 
     def __init__(self, records: Iterable[Record], *, is_forced: bool = False) -> None:
         self.records = {record.seq: record for record in records}
-        self.exempted: list[Record] = []  # for the caller to take and store
+        self.exempted: list[Record] = []  # or changed otherwise; for the caller to take and store
         self.starts = Starts()
+        # Of the last result that the code has received, apart from those that have passed others.
+        self.last_order = 0
         self._is_forced = is_forced
         every = self.records.values()
         self._last = max(
@@ -94,6 +96,11 @@ class Replay:
     def is_complete(self) -> bool:
         """True once the code has caught up with the records."""
         return not self._order and not self._owed
+
+    @property
+    def has_results_left(self) -> bool:
+        """True while the code has not received all results that an earlier run has received."""
+        return bool(self._order)
 
     @property
     def first_owed(self) -> Record | None:
@@ -180,6 +187,10 @@ class Replay:
         self._last += 1
         return self._last
 
+    def skip_numbers(self, last: int) -> None:
+        """Have all further numbers be higher than `last`."""
+        self._last = max(self._last, last)
+
     def add(self, record: Record) -> None:
         """Register a new record."""
         self.records[record.seq] = record
@@ -253,11 +264,13 @@ class Replay:
             record = order[0]
             if record.kind == "stop":
                 self._unrequested.pop(record.seq, None)
+                self.last_order = record.order or 0
                 return order.popleft()
             if record.seq in self._unrequested:
                 return None
             call = self._deliverable.pop(order.popleft().order or 0, None)
             if call is not None:
+                self.last_order = record.order or 0
                 return call
         return None
 

@@ -154,6 +154,7 @@ class Program(Recorder):
             self._unread = call
             return
         self.replay.forget(call)
+        self.failures.last_received = record
         self.code.cancellations.protects_cleanup = record.protects_cleanup
         data, record.data = record.data, b""
         try:
@@ -204,12 +205,18 @@ class Program(Recorder):
         hidden = self.failures.still_hidden(is_stopped=code.is_stopped)
         errors = [error, *hidden] if isinstance(error, Exception) else hidden
         if not errors:
-            return Finished(result, error, self.failures.unseen_by(code.main), code.was_cancelled)
+            unseen = self._calls_among(self.failures.unseen_by(code.main))
+            return Finished(result, error, unseen, code.was_cancelled)
         for other in errors[1 : 1 + _NOTED_MAX]:
             add_note(errors[0], f"cleanup has failed too: {type(other).__name__}: {other}")
-        causes = self.failures.causes_of(errors)
+        causes = self._calls_among(self.failures.causes_of(errors))
         is_cleanup = bool(hidden) or any(record.is_cleanup for record in causes.failed)
         return Finished(None, errors[0], causes, code.was_cancelled, is_cleanup)
+
+    def _calls_among(self, causes: Causes) -> Causes:
+        calls, backoffs = self.failures.take_backoffs(causes)
+        self.replay.exempted += backoffs
+        return calls
 
     # --- for the code of the job ---
 

@@ -31,10 +31,14 @@ class Registry:
     one, or else the first child.
     """
 
-    def __init__(self, flows: Flows = (), labels: Iterable[str] = ()) -> None:
+    def __init__(
+        self, flows: Flows = (), labels: Iterable[str] = (), *, is_exclusive: bool = False
+    ) -> None:
         self.labels = frozenset(labels)
+        self._is_exclusive = is_exclusive  # it runs only flows that require one of its labels
         self.catalog = Catalog(flows)
-        self.missing_labels: dict[str, list[str]] = {}  # the labels that the engine lacks, by flow
+        # The flows that the engine may not run, each with the labels that it lacks, if any.
+        self.missing_labels: dict[str, list[str]] = {}
         self.on_change: Callable[[], None] = lambda: None
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
         self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}
@@ -93,10 +97,14 @@ class Registry:
         values.allow_flow(flow)
         self._names.setdefault(flow, name)
         self._known[name, flow.meta.version] = flow
-        if missing_labels := _own_labels(flow) - self.labels:
-            self.missing_labels[name] = sorted(missing_labels)
-        else:
+        if self._may_run(flow):
             self._runnable.setdefault(name, {})[flow.meta.version] = flow
+        else:
+            self.missing_labels[name] = sorted(_own_labels(flow) - self.labels)
+
+    def _may_run(self, flow: AnyFlow) -> bool:
+        required = _own_labels(flow)
+        return required <= self.labels and (bool(required) or not self._is_exclusive)
 
     def find_fallbacks(self) -> None:
         """Add the flows that the code of the registered ones may start as children."""
@@ -117,7 +125,7 @@ class Registry:
         """Run jobs of a flow while no engine has it registered."""
         name, version = flow.meta.name, flow.meta.version
         known = self._known.setdefault((name, version), flow)
-        if _own_labels(known) <= self.labels:
+        if self._may_run(known):
             self._fallbacks.setdefault(name, {}).setdefault(version, known)
 
     def check_child(self, flow: AnyFlow) -> None:

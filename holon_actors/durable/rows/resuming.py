@@ -3,15 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import CLOCKS_DIFFER_S, JobRows
 from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.errors import ConfigError
 
-__all__ = ["Resumption", "needs_force"]
+__all__ = ["Exhaustion", "Resumption", "needs_force"]
 
 _TIME_LIMITS = ("timeout", "stop")
+
+
+class Exhaustion(NamedTuple):
+    """How a `retry` has used up its attempts. Its last backoff stores this."""
+
+    cause: int  # the record whose failure it has raised; the backoff itself if no call has failed
+    uncounted: int  # see `Record.uncounted`, for a `resume`
+    order: int | None  # of the last result that the code had received
+    at: float | None  # the time of that result
+
+    def as_cause(self, backoff: Record) -> Record:
+        """Return a record that stands for an error that a durable function has raised itself."""
+        record = Record.without_call(seq=backoff.seq, kind="backoff", name=backoff.name, at=0.0)
+        record.order = self.order
+        record.finished_at = self.at
+        record.is_cleanup = backoff.is_cleanup
+        return record
 
 
 class Resumption:
@@ -32,6 +50,14 @@ class Resumption:
         by_seq: dict[int | None, Record] = {record.seq: record for record in records}
         numbers: Sequence[int | None] = head.failed_seqs or [head.step_seq]
         self._causes = [by_seq[seq] for seq in numbers if seq in by_seq]
+        self._exhausted = {
+            each: Exhaustion(*each.exhaustion[:4]) for each in records if each.exhaustion
+        }
+        self._causes += [
+            exhaustion.as_cause(backoff)
+            for backoff, exhaustion in self._exhausted.items()
+            if exhaustion.cause == backoff.seq
+        ]
         replaced = [by_seq[seq] for seq in head.replaced_seqs or () if seq in by_seq]
         self._keeps_stopping = self._decide_on_stop(replaced if force else [])
         self._causes += [each for each in replaced if self._may_repeat_replaced(each)]
@@ -168,6 +194,7 @@ class Resumption:
             self._reset(record)
         for record in exempt:
             record.is_exempt = True
+        self._renew_retries()
         for record, child in children.items():
             if child is None or (child.stopping == "cancelled" and child.status != "done"):
                 record.status = "cancelled"  # so that a new child replaces it
@@ -187,6 +214,14 @@ class Resumption:
             if head.parent is not None:
                 job.put(keys.messages(*head.parent) + head.nonce, None)
         job.enqueue(now)
+
+    def _renew_retries(self) -> None:
+        causes = {each.seq for each in self._causes}
+        for backoff, exhaustion in self._exhausted.items():
+            if exhaustion.cause in causes:
+                backoff.uncounted = exhaustion.uncounted
+            backoff.exhaustion = None
+            self.job.save(backoff)
 
     def _reset(self, record: Record) -> None:
         if record.kind in _TIME_LIMITS:

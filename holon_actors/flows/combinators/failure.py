@@ -8,9 +8,10 @@ An `Exception` counts as a failure. Cancellation, KeyboardInterrupt and SystemEx
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, overload
+from typing import Any, ClassVar, get_origin, overload
 
 from holon_actors.errors import is_retried
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
@@ -20,7 +21,16 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.results import Err, Ok
+from holon_actors.flows.retrying import (
+    AttemptNumbers,
+    Backoff,
+    asked_backoff,
+    check_not_async,
+    give_up,
+    is_accepted,
+)
 from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.typed_values.setting_checks import (
     check_integer,
@@ -30,6 +40,7 @@ from holon_actors.util.backoff import GROWTHS, Growth, backoff_s
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text, warn_of_long_delay
 
 ErrorTypes = type[Exception] | tuple[type[Exception], ...]
+RetryOn = ErrorTypes | Callable[[Exception], bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +72,9 @@ class RetryBody(Body):
     outcome: ClassVar[int | None] = 0
     flow: Flow[Any, Any]
     policy: RetryPolicy
-    retry_on: ErrorTypes = Exception
+    retry_on: RetryOn = Exception
     log: RetryLog = field(default_factory=RetryLog, init=False, repr=False)
+    _layer: object = field(default_factory=object, init=False, repr=False)  # see `give_up`
 
     @property
     def parts(self) -> tuple[Part, ...]:
@@ -73,41 +85,70 @@ class RetryBody(Body):
         return {"max_retries": self.policy.max_retries, "backoff": self.policy.backoff}
 
     def handles(self, kind: type[Exception]) -> bool:
-        return issubclass(kind, self.retry_on)
+        return not isinstance(self.retry_on, type | tuple) or issubclass(kind, self.retry_on)
 
-    def _again(self, failed: int, error: Exception) -> bool:
-        """Decide on another run after `failed` failures. Wrong input is not retried, as it stays
-        wrong.
+    def covers(self, error: Exception) -> bool:
+        """Return whether an error is retried while attempts are left. Wrong input is not, as it
+        stays wrong.
         """
-        if failed > self.policy.max_retries or not is_retried(error, self.retry_on):
+        if asked_backoff(error, self._layer) is not None:
+            return True
+        if isinstance(error, FlowInputError):
             return False
-        return not isinstance(error, FlowInputError)
+        if isinstance(self.retry_on, type | tuple):
+            return is_retried(error, self.retry_on)
+        return is_accepted(error, self.retry_on)
 
-    def _next_wait_s(self, failed: int, error: Exception, now: float) -> float:
-        """Return the delay before the next attempt, and log the retry."""
+    def may_retry(self, failed: int, error: Exception) -> bool:
+        """Decide on another run after `failed` failures."""
+        if failed <= self.policy.max_retries:
+            return self.covers(error)
+        give_up(error, self._layer)
+        return False
+
+    def next_backoff(self, failed: int, error: Exception, now: float) -> Backoff:
+        """Return the wait before the next attempt, and log the retry."""
         name, most = self.flow.meta.name, self.policy.max_retries + 1
-        wait = self.policy.wait_s(failed, current_clock().random)
-        self.log.write(
-            name, now, lambda: retry_text(f"flow {name!r}", failed, most, cause_of(error), wait)
+        backoff = asked_backoff(error, self._layer) or Backoff(
+            self.policy.wait_s(failed, current_clock().random)
         )
-        return wait
+
+        def text() -> str:
+            wait_s = backoff.seconds_from()
+            return retry_text(f"flow {name!r}", failed, most, cause_of(error), wait_s)
+
+        self.log.write(name, now, text)
+        return backoff
+
+    @property
+    def has_inner_retry(self) -> bool:
+        """True if the flow has a `retry` of its own."""
+        return any(isinstance(stage.body, RetryBody) for stage in stages_of(self.flow))
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
+        has_inner_retry = self.has_inner_retry
 
         def run(value: Any) -> Any:
             failed = 0
-            while True:
-                try:
-                    return call(value)
-                except Exception as error:
-                    failed += 1
-                    if not self._again(failed, error):
-                        raise
-                    clock = current_clock()
-                    wait = self._next_wait_s(failed, error, clock.monotonic())
-                if wait > 0:
-                    clock.sleep(wait)
+            numbers = AttemptNumbers(has_inner_retry=True) if has_inner_retry else None
+            try:
+                while True:
+                    try:
+                        return call(value)
+                    except Exception as error:
+                        failed += 1
+                        if not self.may_retry(failed, error):
+                            raise
+                        clock = current_clock()
+                        wait = self.next_backoff(failed, error, clock.monotonic()).seconds_from()
+                    if wait > 0:
+                        clock.sleep(wait)
+                    numbers = numbers or AttemptNumbers()
+                    numbers.start_next()
+            finally:
+                if numbers is not None:
+                    numbers.close()
 
         return run
 
@@ -115,18 +156,26 @@ class RetryBody(Body):
         from asyncio import get_running_loop, sleep  # noqa: PLC0415
 
         (call,) = wiring.calls
+        has_inner_retry = self.has_inner_retry
 
         async def run(value: Any) -> Any:
             failed = 0
-            while True:
-                try:
-                    return await call(value)
-                except Exception as error:
-                    failed += 1
-                    if not self._again(failed, error):
-                        raise
-                    wait = self._next_wait_s(failed, error, get_running_loop().time())
-                await sleep(wait)
+            numbers = AttemptNumbers(has_inner_retry=True) if has_inner_retry else None
+            try:
+                while True:
+                    try:
+                        return await call(value)
+                    except Exception as error:
+                        failed += 1
+                        if not self.may_retry(failed, error):
+                            raise
+                        backoff = self.next_backoff(failed, error, get_running_loop().time())
+                    await sleep(backoff.seconds_from())
+                    numbers = numbers or AttemptNumbers()
+                    numbers.start_next()
+            finally:
+                if numbers is not None:
+                    numbers.close()
 
         return run
 
@@ -141,7 +190,7 @@ def retry(
     delay: Duration = 0.1,
     backoff: Growth = "exponential",
     jitter: bool = True,
-    retry_on: ErrorTypes = Exception,
+    retry_on: RetryOn = Exception,
     *,
     max_delay: Duration = _MAX_DELAY_S,
 ) -> F: ...
@@ -152,7 +201,7 @@ def retry(
     delay: Duration = 0.1,
     backoff: Growth = "exponential",
     jitter: bool = True,
-    retry_on: ErrorTypes = Exception,
+    retry_on: RetryOn = Exception,
     *,
     max_delay: Duration = _MAX_DELAY_S,
 ) -> AsyncFlow[A, B]: ...
@@ -163,7 +212,7 @@ def retry(
     delay: Duration = 0.1,
     backoff: Growth = "exponential",
     jitter: bool = True,
-    retry_on: ErrorTypes = Exception,
+    retry_on: RetryOn = Exception,
     *,
     max_delay: Duration = _MAX_DELAY_S,
 ) -> SyncFlow[A, B]: ...
@@ -173,12 +222,13 @@ def retry(
     delay: Duration = 0.1,
     backoff: Growth = "exponential",
     jitter: bool = True,
-    retry_on: ErrorTypes = Exception,
+    retry_on: RetryOn = Exception,
     *,
     max_delay: Duration = _MAX_DELAY_S,
 ) -> Any:
     """Retry `f` if it fails, for at most `1 + max_retries` attempts in total. If the last attempt
-    fails too, its error is raised unchanged.
+    fails too, its error is raised unchanged. `f` can raise `RetryAfter` to choose the delay, and
+    `current_call().attempt` tells it which attempt is running.
 
     Args:
         f: the flow or function.
@@ -188,8 +238,10 @@ def retry(
         backoff: how the delay grows: "constant", "linear" or "exponential" (doubles each time).
         jitter: wait a random part of each delay (full jitter), so that callers that failed together
             do not retry together.
-        retry_on: the exception class, or a tuple of classes, to retry on. `FlowInputError` and
-            cancellation are never retried, and a `Rejected` only if you name its class here.
+        retry_on: the exception class, or a tuple of classes, to retry on; or a pure function that
+            takes the exception and returns True for a retry. In a job of a store, that gets the
+            stored copy. `FlowInputError` and cancellation are never retried, and a `Rejected` only
+            if you name its class here, or the function accepts it.
         max_delay: the upper limit for a single delay, in seconds. If its default shortens `delay`,
             a warning is logged.
 
@@ -204,11 +256,33 @@ def retry(
         warn_of_long_delay(delay_s, delay_max_s)
     if backoff not in GROWTHS:
         raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
-    kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
-    if not kinds or not all(_is_error_type(kind) for kind in kinds):
-        raise invalid_setting("retry(retry_on)", retry_on, "an exception class or a tuple of them")
+    _check_retry_on(retry_on)
     policy = RetryPolicy(max_retries, delay_s, backoff, bool(jitter), delay_max_s)
     return build(RetryBody(to_flow(f), policy, retry_on))
+
+
+def _check_retry_on(retry_on: object) -> None:
+    if callable(retry_on) and not isinstance(retry_on, type):
+        check_not_async("retry(retry_on)", retry_on)
+        is_valid = _takes_one_argument(retry_on)
+    else:
+        kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
+        is_valid = bool(kinds) and all(map(_is_error_type, kinds))
+    if not is_valid:
+        expected = "an exception class or a tuple of them, or a function that takes the exception"
+        raise invalid_setting("retry(retry_on)", retry_on, expected)
+
+
+def _takes_one_argument(function: Callable[..., object]) -> bool:
+    if get_origin(function) is not None:  # such as `Union[A, B]`, which is callable
+        return False
+    try:
+        inspect.signature(function).bind(None)
+    except TypeError:
+        return False
+    except ValueError:  # a built-in function without a signature
+        pass
+    return True
 
 
 def _is_error_type(kind: object) -> bool:

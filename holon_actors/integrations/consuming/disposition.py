@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from holon_actors.flows.retrying import Backoff, asked_backoff
 from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Answer, Code
 from holon_actors.util.backoff import jittered_backoff_s
@@ -28,6 +29,7 @@ class Disposition:
     reason: str = ""
     counts: bool = True  # as one of its attempts
     stack: str = ""  # where the flow has failed
+    backoff: Backoff | None = None  # that the flow has asked for
 
 
 def disposition_of(
@@ -45,10 +47,11 @@ def disposition_of(
             return Disposition("dead", reason_of(answer))
     if not runs_once and is_store_outage(answer.error):  # no fault of the message
         return Disposition("again", reason_of(answer), counts=False)
+    backoff = asked_backoff(answer.error)  # without a dead-letter queue, a dead one is retried too
     if attempts < attempts_max and not runs_once:
-        return Disposition("again", reason_of(answer))
+        return Disposition("again", reason_of(answer), backoff=backoff)
     stack = "" if answer.error is None else traceback_text(answer.error)
-    return Disposition("dead", reason_of(answer), stack=stack[-STACK_MAX:])
+    return Disposition("dead", reason_of(answer), stack=stack[-STACK_MAX:], backoff=backoff)
 
 
 def reason_of(answer: Answer) -> str:

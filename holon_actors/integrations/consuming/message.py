@@ -33,7 +33,7 @@ class Message:
 
     def call_origin(self) -> Origin:
         """Return what `current_call()` tells the flow of this message."""
-        return Origin(self.headers, None, self.key, self.timestamp_ms)
+        return Origin(self.headers, None, self.key, self.timestamp_ms, None, self.attempts - 1)
 
     def note_span(self, span: TraceContext) -> None:
         """Let the result go on with the trace below this span."""

@@ -383,7 +383,10 @@ class Session:
 
     async def _try_again(self, message: Message, disposition: Disposition) -> None:
         """Begin anew after a pause. The message keeps its slot: if all fail, none are added."""
-        await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
+        if disposition.backoff is None:
+            await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
+        else:
+            await asyncio.sleep(disposition.backoff.seconds_from())
         message.outages += bool(disposition.reason) and not disposition.counts
         self.intake.rest(message, rests=False)
         if disposition.counts:

@@ -1,0 +1,166 @@
+"""What the layers that retry a flow share: `RetryAfter`, functions as `retry_on`, and the numbers
+of attempts.
+"""
+
+from __future__ import annotations
+
+import inspect
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import ContextVar, copy_context
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from holon_actors.errors import HolonError
+from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.errors import add_note
+from holon_actors.flows.running import earlier_attempts
+from holon_actors.typed_values.setting_checks import require
+from holon_actors.util.wire_names import wire_named
+
+__all__ = [
+    "WAIT_MAX_S",
+    "AttemptNumbers",
+    "Backoff",
+    "RetryAfter",
+    "asked_backoff",
+    "check_not_async",
+    "give_up",
+    "is_accepted",
+]
+
+WAIT_MAX_S = 100 * 365.25 * 86_400  # the timers of the operating system overflow at 292 years
+_GIVEN_UP = "_holon_given_up"  # True, also in a stored copy and on another node
+_GIVEN_UP_BY = "_holon_given_up_by"  # equal to nothing in a copy
+
+_outer_numbers: ContextVar[AttemptNumbers | None] = ContextVar("holon_outer_retry", default=None)
+
+
+class AttemptNumbers:
+    """Sets `earlier_attempts` for one call of a `retry`, until `close`. A retry around others
+    continues behind their highest number.
+    """
+
+    def __init__(self, *, has_inner_retry: bool = False) -> None:
+        self._outer = _outer_numbers.get()
+        self._highest = earlier_attempts.get()
+        self._number_token = earlier_attempts.set(self._highest)
+        self._outer_token = _outer_numbers.set(self if has_inner_retry else self._outer)
+
+    def start_next(self, ahead: int = 1) -> None:
+        """Give the code that follows the next number, or a later one."""
+        number = self._highest + ahead
+        earlier_attempts.set(number)
+        each: AttemptNumbers | None = self
+        while each is not None:
+            each._highest = max(each._highest, number)
+            each = each._outer
+
+    def close(self) -> None:
+        """Restore the number of the code around the retry."""
+        with suppress(ValueError):  # the garbage collector closes a coroutine in another context
+            earlier_attempts.reset(self._number_token)
+            _outer_numbers.reset(self._outer_token)
+
+
+class Backoff(NamedTuple):
+    """The wait before a retry: for a duration, or until a time."""
+
+    seconds: float | None
+    until: float | None = None  # seconds since 1970
+
+    def seconds_from(self, now: float | None = None) -> float:
+        """Return the length of the wait if it starts at `now`, by default the system's time."""
+        if self.until is None:
+            return self.seconds or 0.0
+        return min(max(self.until - (time.time() if now is None else now), 0.0), WAIT_MAX_S)
+
+
+@wire_named("holon.RetryAfter")
+class RetryAfter(HolonError):
+    """Raise it to make the innermost `retry` wait this long before the next attempt, whatever its
+    `retry_on`, `jitter` and `max_delay`. It uses up an attempt. If none is left, it is an ordinary
+    error, also for the retries further out.
+
+    Attributes: `seconds` for a duration, and `until` for a time. The other one is None.
+
+    Args:
+        duration_or_datetime: seconds, a string such as "2m", a `timedelta`, or a `datetime` with a
+            time zone. A time in the past does not wait.
+
+    Raises:
+        ConfigError: the duration is invalid, negative or above 100 years, or the `datetime` has no
+            time zone.
+    """
+
+    # Plain values, as only those reach another node.
+    seconds: float | None = None
+    _until_text: str | None = None
+
+    def __init__(self, duration_or_datetime: Duration | datetime) -> None:
+        given, setting = duration_or_datetime, "RetryAfter(duration_or_datetime)"
+        if isinstance(given, datetime):
+            require(setting, given, given.utcoffset() is not None, "a datetime with a time zone")
+            self._until_text = datetime.isoformat(given)
+            super().__init__(f"retry at {self._until_text}")
+        else:
+            self.seconds = float(seconds_of(setting, given, zero=True))
+            require(setting, given, self.seconds <= WAIT_MAX_S, "at most 100 years")
+            super().__init__(f"retry after {self.seconds:.10g} s")
+
+    @property
+    def until(self) -> datetime | None:
+        """The time of the next attempt, if one was given."""
+        return None if self._until_text is None else datetime.fromisoformat(self._until_text)
+
+
+def asked_backoff(error: BaseException | None, layer: object = None) -> Backoff | None:
+    """Return the wait that an error asks for. There is none once another layer than `layer` has
+    given up on it.
+    """
+    if not isinstance(error, RetryAfter):
+        return None
+    facts = vars(error)
+    # The same layer sees an error again if the flow raises one object in each call.
+    if facts.get(_GIVEN_UP) and (layer is None or facts.get(_GIVEN_UP_BY) is not layer):
+        return None
+    try:  # a subclass may have set nothing, and another node anything
+        until = error.until
+        checked = RetryAfter(until or error.seconds)  # type: ignore[arg-type]
+    except (TypeError, ValueError):
+        return None
+    if until is None:
+        return Backoff(checked.seconds)
+    return Backoff(None, (until - datetime.fromtimestamp(0, UTC)).total_seconds())
+
+
+def give_up(error: BaseException, layer: object) -> None:
+    """Note that a layer has no attempt left for an error. `layer` is a plain `object()`."""
+    if isinstance(error, RetryAfter) and not vars(error).get(_GIVEN_UP):
+        vars(error).update({_GIVEN_UP: True, _GIVEN_UP_BY: layer})
+
+
+def check_not_async(setting: str, retry_on: object) -> None:
+    """Raise `ConfigError` for an async function, whose result would always be true."""
+    functions = (retry_on, type(retry_on).__call__)
+    is_async = any(map(inspect.iscoroutinefunction, functions))
+    is_async |= getattr(retry_on, "is_async", False) is True
+    require(setting, retry_on, not is_async, "a function that is not async")
+
+
+def is_accepted(error: BaseException, retry_on: Callable[[Any], object]) -> bool:
+    """Return what a `retry_on` function decides. If that fails, the error gets a note about it, and
+    is not retried.
+    """
+    try:
+        verdict = copy_context().run(retry_on, error)  # the caller may serve many executions
+        if not inspect.isawaitable(verdict):
+            return bool(verdict)
+    except Exception as broken:  # noqa: BLE001  # of the user's function
+        add_note(error, f"not retried: retry_on raised {broken!r}")
+        return False
+    if inspect.iscoroutine(verdict):
+        verdict.close()
+    add_note(error, "not retried: retry_on returned an awaitable instead of a bool")
+    return False
