@@ -8,6 +8,7 @@ so `logging.basicConfig` works as in any program. If the program sets up handler
 keeps them: the same loggers of the main process then do not handle the record a second time.
 
 What a task of a job prints takes the same way. It has the number of its request, as its records do.
+So does the output of a durable job, see `runtime.worker_output`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import os
 import pickle
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -257,6 +258,7 @@ class LogReceiver:
         self._incomplete: dict[int, dict[int, bytes]] = {}
         self._request = 0
         self._output: Output | None = None
+        self.on_job_output: Callable[..., None] = lambda *content: None
         loop.add_reader(self._link, self.receive, _TURN_MAX)
 
     def direct_to(self, output: Output | None) -> int:
@@ -288,11 +290,13 @@ class LogReceiver:
     def _handle(self, data: bytes) -> None:
         try:
             request, kind, content = pickle.loads(data)  # noqa: S301  # of a process of this program
-            record = None if kind == "print" else _rebuilt(*content[:2])
+            record = _rebuilt(*content[:2]) if kind == "log" else None
         except Exception:  # noqa: BLE001  # a flow has written garbage to the socket
             return
         output = self._output if request == self._request else None
-        if record is not None:
+        if kind == "job":
+            self.on_job_output(*content)
+        elif record is not None:
             _pass_to_loggers(record, content[2])
             if output is not None:
                 output.log(record)

@@ -43,6 +43,7 @@ class WorkerRequest(NamedTuple):
     step: tuple[Any, ...] | None = None  # the fields of a `StepInfo`
     earlier_attempts: int = 0
     is_served: bool = False  # the engine is that of a server; see `_worker_signals`
+    job: tuple[int, int, bytes] | None = None  # see `OutputReceiver.direct_to`
 
 
 CLOSE = WorkerRequest(0, None, None, None, None, None, 1, False, None, None, action="close")

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.running import (
     Origin,
     StepInfo,
@@ -20,6 +21,7 @@ from holon_actors.flows.running import (
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime._worker_codec import WorkerRequest
 from holon_actors.runtime.nesting import inherited_deadline
+from holon_actors.runtime.worker_output import OutputSender
 from holon_actors.trace_context import TraceContext
 
 __all__ = ["surrounded"]
@@ -27,10 +29,14 @@ __all__ = ["surrounded"]
 
 @contextmanager
 def surrounded(
-    request: WorkerRequest, flow: Any, spans: list[Any], clock: Callable[[], float]
+    request: WorkerRequest,
+    flow: Any,
+    spans: list[Any],
+    clock: Callable[[], float],
+    send: Callable[[bytes], None],
 ) -> Iterator[Callable[[Any], Any]]:
     """Set up the variables, context, deadline and trace of a request, and yield the function that
-    runs the flow. The recorded spans are added to `spans`.
+    runs the flow. The recorded spans are added to `spans`, and a job's output is passed to `send`.
     """
     now = clock()
     with ExitStack() as stack:
@@ -42,6 +48,10 @@ def surrounded(
             current_origin.set(Origin(*request.origin))
         if request.step is not None:
             current_step.set(StepInfo(*request.step))
+        if request.job is not None:
+            sender = OutputSender(request.job, send)
+            current_sink.set(sender)
+            stack.callback(sender.close)
         if request.context is not None:
             context = pickle.loads(request.context)  # noqa: S301  # see processes.py
             stack.enter_context(context.active())

@@ -204,7 +204,7 @@ class _Worker:
             return self._apply(flow, value)
         from holon_actors.runtime._worker_extras import surrounded  # noqa: PLC0415  # rarely needed
 
-        with surrounded(request, flow, spans, time.monotonic) as call:
+        with surrounded(request, flow, spans, time.monotonic, self._logs.send) as call:
             return self._finish(call(value))
 
     def _apply(self, flow: Any, value: Any) -> Any:

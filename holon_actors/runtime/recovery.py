@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Literal, cast
 
 from holon_actors.errors import is_retried
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.retrying import asked_backoff, check_not_async, is_accepted
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
     EngineClosed,
@@ -26,7 +26,6 @@ from holon_actors.runtime.errors import (
     NotPicklable,
     WorkerCrashed,
     WrongIsolation,
-    annotate,
 )
 from holon_actors.typed_values.setting_checks import (
     check_integer,
@@ -93,7 +92,8 @@ class ErrorRecovery:
     - `jitter`: wait a random part of the delay (full jitter), so that executions that failed
       together do not retry together.
     - `retry_on`: an exception class, a tuple of classes, or a function of the error that returns
-      True for a retry. Of the classes, only those of rejections cover a `Rejected`.
+      True for a retry. Of the classes, only those of rejections cover a `Rejected`. A
+      `flows.RetryAfter` is retried after its own delay, whatever these options say.
     - `budget`: the limit for the retries of the whole engine; None for no limit.
     - `max_crashes`: a flow is not retried once this many worker processes have died while running
       it.
@@ -128,6 +128,8 @@ class ErrorRecovery:
         if not callable(self.retry_on) and not _are_classes(self.retry_on):
             expected = "an exception class, a tuple of them, or a function that takes the error"
             raise invalid_setting("ErrorRecovery(retry_on)", self.retry_on, expected)
+        if not isinstance(self.retry_on, type | tuple):
+            check_not_async("ErrorRecovery(retry_on)", self.retry_on)
         object.__setattr__(self, "delay", delay_s)
         object.__setattr__(self, "max_delay", max_delay_s)
 
@@ -150,13 +152,11 @@ class ErrorRecovery:
             return False
         if isinstance(error, WorkerCrashed) and crashes >= self.max_crashes:
             return False
+        if asked_backoff(error) is not None:
+            return True
         if isinstance(self.retry_on, type | tuple):
             return is_retried(error, self.retry_on)
-        try:
-            return copy_context().run(self.retry_on, error)  # the caller serves many executions
-        except Exception as broken:  # noqa: BLE001  # an error of the user's function: no retry
-            annotate(error, f"not retried: retry_on raised {broken!r}")
-            return False
+        return is_accepted(error, self.retry_on)
 
 
 def _are_classes(value: object) -> bool:

@@ -28,6 +28,7 @@ from holon_actors.runtime._end_watch import EndWatch
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError
 from holon_actors.runtime.flow_codes import KnownFlows
+from holon_actors.runtime.worker_output import OutputReceiver
 
 __all__ = ["WorkerDied", "WorkerProcess"]
 
@@ -43,12 +44,12 @@ _REAP_S = 0.001  # wait before the second check for the end of the process; doub
 _START_S = 60.0
 
 
-def _spawn(*sockets: socket.socket) -> subprocess.Popen[bytes]:
+def _spawn(*sockets: socket.socket, file: int) -> subprocess.Popen[bytes]:
     descriptors = [each.fileno() for each in sockets]
     return subprocess.Popen(  # noqa: S603  # our own interpreter and program
         [sys.executable, "-c", _BOOT, str(os.getpid()), *map(str, descriptors), _ROOT],
         stdin=subprocess.DEVNULL,
-        pass_fds=descriptors,
+        pass_fds=[*descriptors, file],
         start_new_session=True,
     )
 
@@ -88,11 +89,15 @@ class WorkerProcess:
         with theirs, ExitStack() as on_failure:
             on_failure.callback(self._logs.close)
             on_failure.enter_context(ours).setblocking(False)
+            self.job_output = OutputReceiver(loop)
+            on_failure.callback(self.job_output.close)
+            self._logs.on_job_output = self.job_output.receive
             # A byte on this socket tells the process that a SIGTERM is the engine's.
             self._term_notice, their_notice = socket.socketpair()
             on_failure.enter_context(self._term_notice)
             with their_notice:
-                self._process = _spawn(theirs, self._logs.other_end, their_notice)
+                file = self.job_output.fileno()
+                self._process = _spawn(theirs, self._logs.other_end, their_notice, file=file)
             on_failure.pop_all()
         self.pid = self._process.pid
         loop.add_reader(ours, self._readable)
@@ -150,6 +155,8 @@ class WorkerProcess:
             raise WorkerDied(self._process.returncode) from error
         if found.has_logged:
             self._logs.receive()  # before the caller goes on
+        if request.job is not None:
+            self.job_output.finish()
         return found
 
     @property
@@ -280,6 +287,7 @@ class WorkerProcess:
         self._term_notice.close()
         self._end_watch.close()
         self._logs.close()
+        self.job_output.close()
         self._log_levels.close()
         self._on_exit(self.pid)
         self._exited.set_result(None)

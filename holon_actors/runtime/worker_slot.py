@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import psutil
 
 from holon_actors.flows import ResourceError, current_context
+from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.running import (
     NO_ORIGIN,
     current_caller,
@@ -246,6 +247,7 @@ class WorkerSlot:
             earlier_attempts=execution.context.get(earlier_attempts, 0),
             is_served=self._engine_state.workload.calls.is_served,
             output=worker.direct_output_to(execution.context.get(current_output)),
+            job=_direct_job_output(execution, worker),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:
@@ -431,6 +433,12 @@ def _pack_origin(execution: Call) -> tuple[Any, ...] | None:
 def _pack_step(execution: Call) -> tuple[Any, ...] | None:
     step = execution.context.get(current_step)
     return None if step is None else tuple(step)
+
+
+def _direct_job_output(execution: Call, worker: WorkerProcess) -> tuple[int, int, bytes] | None:
+    sink: Any = execution.context.get(current_sink)
+    # The sink of a durable function, or of this process if it is a worker, is no `RemoteSink`.
+    return worker.job_output.direct_to(sink) if hasattr(sink, "codec") else None
 
 
 def _result(flow: str, reply: WorkerReply) -> Outcome:

@@ -15,6 +15,8 @@ from contextvars import Context
 from typing import Any
 
 from holon_actors.flows.resource_set import ResourceSet
+from holon_actors.flows.retrying import asked_backoff
+from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime.call_log import CallLog
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WorkerCrashed, annotate
 from holon_actors.runtime.execution import Execution
@@ -152,7 +154,10 @@ class Workload:
         if not recovery.covers(error, execution.attempts, execution.crashes):
             return False
         now = self.loop.time()
-        delay_s = recovery.next_delay(execution.attempts, self._rng)
+        if (asked := asked_backoff(error)) is None:
+            delay_s = recovery.next_delay(execution.attempts, self._rng)
+        else:
+            delay_s = asked.seconds_from()
         if execution.deadline is not None and now + delay_s >= execution.deadline:
             annotate(error, "not retried: the deadline would pass before the next attempt")
             return False
@@ -165,6 +170,8 @@ class Workload:
             self.wait_ends(execution, child)  # the next attempt does not wait for this child
         execution.started = False
         execution.lease = execution.stop = None
+        context = execution.context = execution.context.copy()  # the last attempt may still run
+        context.run(earlier_attempts.set, context.get(earlier_attempts, 0) + 1)
         self.retrying[execution] = None
         execution.retry_timer = self.loop.call_later(delay_s, self._try_again, execution)
         return True

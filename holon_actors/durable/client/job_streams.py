@@ -27,7 +27,6 @@ __all__ = ["JobStreams", "Output", "StreamPosition", "StreamUpdate", "progress_o
 Load = Callable[[bytes], Any]
 
 
-
 @wire_named("holon.durable.Output")
 @dataclass(frozen=True, slots=True)
 class Output:

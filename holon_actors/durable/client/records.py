@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from holon_actors.durable.connection import SharedReads, StoreConnection
-from holon_actors.durable.rows import Head, JobInput, Peers, Record, keys
+from holon_actors.durable.rows import Head, JobInput, OutputState, Peers, Record, keys, output_rows
+from holon_actors.storage.store import Range
 
 __all__ = ["read_job", "read_records", "records_to_stop"]
 
@@ -27,14 +28,17 @@ async def read_records(
 
 async def read_job(
     connection: StoreConnection, reads: SharedReads, job_id: str
-) -> tuple[JobInput | None, list[Record]]:
-    """Return the input and the records of a job. One that has not started needs no read of its
-    own, as those of many claimed jobs would delay the next poll.
+) -> tuple[JobInput | None, list[Record], OutputState | None]:
+    """Return the input and the records of a job, and the state of its output. One that has not
+    started needs no read of its own, as those of many claimed jobs would delay the next poll.
     """
-    wanted = keys.only(keys.job_input(job_id)), keys.under(keys.records(job_id), 1)
-    inputs, first = (await reads.read(*wanted)).rows
+    state_key = output_rows.state_key(job_id)
+    state_and_input = Range(state_key, keys.job_input(job_id) + b"\x00")
+    rows, first = (await reads.read(state_and_input, keys.under(keys.records(job_id), 1))).rows
     records = await read_records(connection, job_id, retry_config_errors=True) if first else []
-    return JobInput.of(inputs[0].value) if inputs else None, records
+    given = JobInput.of(rows[-1].value) if rows and rows[-1].key != state_key else None
+    state = OutputState.of(rows[0].value) if rows and rows[0].key == state_key else None
+    return given, records, state
 
 
 async def records_to_stop(

@@ -24,7 +24,7 @@ from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.waits import WaitResult
 from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, ReadResult, Start
-from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Record
+from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, OutputState, Record
 from holon_actors.flows import Flow
 
 __all__ = ["JobRun"]
@@ -64,7 +64,7 @@ class JobRun:
         self._runner = runner
         self._services = services
         self.head = rows.head
-        self.journal = Journal(services.connection, rows, self._written)
+        self.journal = Journal(services.connection, rows, self._written, services.context)
         self.operations = Operations(self, services, runner.create)
         self.permits: dict[Permit, None] = {}  # of compositions
         self.new_steps = 0  # whose tasks have not run yet
@@ -110,7 +110,7 @@ class JobRun:
         if not await is_claimed:
             return
         try:
-            given, records = await read_job(connection, self._services.reads, job_id)
+            given, records, output = await read_job(connection, self._services.reads, job_id)
             self._large_results = LargeResults(
                 connection, job_id, records, retry_config_errors=True
             )
@@ -118,18 +118,20 @@ class JobRun:
             assert given is not None or self._is_gone
             if given is not None:
                 self._is_unread = True
-                self.start(given, records)
+                self.start(given, records, output)
         except Exception as error:  # noqa: BLE001  # a damaged row must not stop other jobs
             self.pause(Pause("codec", None, f"its rows cannot be read: {error}"))
 
-    def start(self, given: JobInput, records: list[Record]) -> None:
+    def start(self, given: JobInput, records: list[Record], output: OutputState | None) -> None:
         """Start the job's code."""
         if self.is_closing:
             return
         self.journal.note_interruptions(records)
         self._services.spans.open(self.head, given)
-        self._program = Program(self._flow, self.head, given, records, self._services.context)
+        context = self.journal.output.added_to(self._services.context)
+        self._program = Program(self._flow, self.head, given, records, context)
         self.journal.replay = self._program.replay
+        self.journal.output.start(self._program.replay, output)
         self.operations.children.load(records)
         self.operations.waits.takes_events = any(record.kind == "event" for record in records)
         if self.head.crashes:
@@ -552,6 +554,7 @@ class JobRun:
             return
         self._is_closed = True
         journal = self.journal
+        journal.output.close()
         reason = self._close_reason
         now = self._services.connection.now()
         if isinstance(reason, Finished):

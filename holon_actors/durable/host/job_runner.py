@@ -181,6 +181,10 @@ class JobRunner:
         """Poll for work without waiting for the next poll."""
         self._polling.trigger()
 
+    def note_suspended(self, flow: str) -> None:
+        """Start no further job of a flow, without waiting for a poll."""
+        self.capacity.suspended.add(flow)
+
     def note_waiting(self, run: JobRun, *, is_waiting: bool) -> None:
         """Note whether a job only waits. If too many do, release the longest waiting one."""
         if not is_waiting:
@@ -231,15 +235,15 @@ class JobRunner:
             return is_created
         job.claim(self.id)
         run = self._add(JobRun(self, self._services, job, flow))
-        created = connection.write(
-            job.write(connection.new_row_version()), retry_config_errors=retry_config_errors
-        )
+        write = job.write(connection.new_row_version())
+        run.journal.written_head = write.value
+        created = connection.write(write, retry_config_errors=retry_config_errors)
 
         def start(_: object) -> None:
             if created.cancelled() or created.exception() or not created.result():
                 run.drop()
             else:
-                run.start(job.given, [])
+                run.start(job.given, [], None)
 
         created.add_done_callback(start, context=self.context)
         try:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextvars import Context
 
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.host.job_output import JobOutput
 from holon_actors.durable.replay import Call, Replay
-from holon_actors.durable.rows import Head, JobRows, Outcome, Record
+from holon_actors.durable.rows import Head, JobRows, Outcome, Record, keys
+from holon_actors.storage.store import Write
 
 __all__ = [
     "RECORDS_MAX",
@@ -27,9 +30,15 @@ class Journal:
     """
 
     def __init__(
-        self, connection: StoreConnection, rows: JobRows, on_write: Callable[[bool], None]
+        self,
+        connection: StoreConnection,
+        rows: JobRows,
+        on_write: Callable[[bool], None],
+        context: Context,
     ) -> None:
         self.rows = rows
+        self.output = JobOutput(rows.head.id, connection.loop, context, self._write_output)
+        self.written_head: bytes | None = None  # the job's row as of the last write
         self.replay = Replay(())  # that of the job's program, once it has one
         self.is_fenced = False
         self._connection = connection
@@ -65,18 +74,41 @@ class Journal:
         """Start a write, unless one is in flight or there is nothing to write."""
         if self._in_flight is not None or self.is_fenced:
             return
-        self._waiting, self._waiting_next = self._waiting_next, []
-        if self.rows.needs_write:
-            self._in_flight = self._connection.write(
-                self.rows.write(self._connection.new_row_version()), retry_config_errors=True
-            )
-            self._in_flight.add_done_callback(self._written)
-        else:
+        if not self.rows.needs_write:
+            self._waiting, self._waiting_next = self._waiting_next, []
             self._notify_waiters()
+            return
+        row_version = self._connection.new_row_version()
+        write = self._take_output(row_version) if self.output.has_values else None
+        if write is None:
+            self._waiting, self._waiting_next = self._waiting_next, []
+            write = self.rows.write(row_version)
+            self.written_head = write.value
+        self._in_flight = self._connection.write(write, retry_config_errors=True)
+        self._in_flight.add_done_callback(self._written)
+
+    def _write_output(self) -> None:
+        self.rows.is_changed = True
+        self.flush()
+
+    def _take_output(self, row_version: int) -> Write | None:
+        """Add the output and the progress to the next write. If they are too large for that, return
+        a write of a part of them, which leaves the job as it is.
+        """
+        rows = self.rows
+        puts, is_all = self.output.take_rows()
+        if is_all:
+            for key, value in puts:
+                rows.put(key, value)
+            return None
+        assert self.written_head is not None
+        expected, rows.row_version = rows.row_version, row_version
+        return Write(keys.head(rows.head.id), expected, row_version, self.written_head, puts)
 
     def fence(self) -> None:
         """Write nothing any more."""
         self.is_fenced = True
+        self.output.close()
         self._waiting += self._waiting_next
         self._waiting_next = []
         self._notify_waiters()
@@ -165,6 +197,8 @@ class Journal:
         """Record that the code receives a result now."""
         record.order = self.replay.next_number()
         record.is_inserted = not self.replay.is_complete
+        if not record.is_inserted or not self.replay.has_results_left:
+            self.replay.last_order = record.order
         record.is_exempt = False
         record.protects_cleanup = True
         self.save(record)

@@ -15,6 +15,7 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.claiming import Release
 from holon_actors.durable.codec import values
 from holon_actors.durable.host.interruptions import is_interruption
+from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.timeouts import Timeouts
@@ -22,6 +23,7 @@ from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_
 from holon_actors.durable.rows import Head, Record
 from holon_actors.flows import active_probe
 from holon_actors.flows._body import AsyncCall, Wiring
+from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.runtime.errors import (
     EngineClosed,
@@ -105,6 +107,7 @@ class StepRun:
         self._waiting: asyncio.Future[Any] | None = None  # for the limits, or for the commit
         self._task: asyncio.Task[None] | None = None
         self._execution: Execution[Any] | None = None
+        self._output: StepOutput | None = None
         self._waits = 0  # for jobs
         self._is_interrupted = False
         self._is_stopped = False
@@ -337,6 +340,8 @@ class StepRun:
         attempt = run.journal.replay.attempt_of(self.call)
         if attempt > 1 and (info := current_step.get()) is not None:
             current_step.set(info._replace(attempt=attempt))
+        self._output = StepOutput(run.journal.output, self.call, attempt)
+        current_sink.set(self._output)
         self._execution = submit_valid(
             self._services.steps.engine, step.flow, self.call.value, step.isolation
         )
@@ -362,6 +367,8 @@ class StepRun:
             raise ExecutionCancelled(self._step.name) from None  # the step raised it
 
     def _finish(self) -> None:
+        if self._output is not None:
+            self._output.call = None
         self._free_slot()
         self._services.leases.finished_steps.add(self._step.name)
         self._run.step_finished(self)

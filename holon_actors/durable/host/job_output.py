@@ -1,0 +1,239 @@
+"""Takes the output and the progress of a running job, from any thread, for its journal."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import Context
+
+from holon_actors.durable.codec import OutputCodec
+from holon_actors.durable.replay import Call, Replay, is_running_job_code
+from holon_actors.durable.rows import OutputBuffer, OutputState, Source
+from holon_actors.flows.job_output import current_sink
+
+__all__ = ["JobOutput", "StepOutput"]
+
+_WRITE_DELAY_S = 0.1  # in which values collect; with a commit and a reader's poll, below 0.5 s
+_STEP_KEY_CHARACTERS = 12
+_FUNCTION = Source(step=None, attempt=1)
+
+
+class JobOutput:
+    """The values of one job that wait for a write. It is the `OutputSink` of the durable function.
+
+    A call of the function has a position, which is the same in each replay: the `order` of the last
+    result that the code has received, and the number of calls since.
+    """
+
+    def __init__(
+        self,
+        job_id: str,
+        loop: asyncio.AbstractEventLoop,
+        context: Context,
+        write: Callable[[], None],
+    ) -> None:
+        self.has_values = False  # or has had; the journal of another job need not ask
+        self._job_id = job_id
+        self._loop = loop
+        self._context = context
+        self._write: Callable[[], None] | None = write  # None once nothing is stored any more
+        self._replay: Replay | None = None
+        self._state: OutputState | None = None
+        self._made_buffer: OutputBuffer | None = None
+        self._position = 0, 0
+        self._lock = threading.RLock()  # a signal handler may emit
+        self._loop_thread = threading.get_ident()
+        self._is_write_due = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._has_caught_up: threading.Event | None = None  # while threads wait for the store
+
+    @property
+    def _buffer(self) -> OutputBuffer:
+        with self._lock:
+            if self._made_buffer is None:
+                self._made_buffer = OutputBuffer(self._job_id, self._state or OutputState())
+            return self._made_buffer
+
+    @property
+    def is_full(self) -> bool:
+        """True once the job may emit no further value."""
+        return self._write is not None and self._buffer.is_full
+
+    @property
+    def is_behind(self) -> bool:
+        """True while steps should wait for the store."""
+        return self._write is not None and self._buffer.is_behind
+
+    def added_to(self, context: Context) -> Context:
+        """Return a copy of a context for the job's code."""
+        context = context.copy()
+        context.run(current_sink.set, self)
+        return context
+
+    def start(self, replay: Replay, state: OutputState | None) -> None:
+        """Take what earlier runs have stored, before the job's code runs."""
+        self._replay = replay
+        self._state = state
+        if state is not None:  # `resume` or a loop may have removed the record with this number
+            replay.skip_numbers(state.order)
+
+    def close(self) -> None:
+        """Ignore all further values. Those that wait can still be taken."""
+        with self._lock:
+            self._write = self._replay = None
+            if self._has_caught_up is not None:
+                self._release_threads()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    # --- for the durable function ---
+
+    def emit(self, value: object) -> None:
+        """See `flows.emit`."""
+        data = OutputCodec.dump(value, "emit")
+        if (position := self._new_position()) is not None:
+            if self.is_full:
+                raise OutputCodec.full_error()
+            self.add(_FUNCTION, data)
+            self._buffer.note_call(position)
+
+    def set_progress(self, value: object) -> None:
+        """See `flows.set_progress`."""
+        data = OutputCodec.dump(value, "set_progress")
+        if (position := self._new_position()) is not None:
+            self.add_progress(data)
+            self._buffer.note_call(position)
+
+    def _new_position(self) -> tuple[int, int] | None:
+        """Return the position of the function's call, or None if it has to be ignored: an earlier
+        run has made it, or the code is only being unwound.
+        """
+        if self._replay is None or not is_running_job_code():
+            return None
+        order, calls = self._position
+        last_order = self._replay.last_order
+        self._position = (order, calls + 1) if last_order == order else (last_order, 1)
+        return None if self._buffer.is_repeated(self._position) else self._position
+
+    # --- for it and for steps ---
+
+    def add(self, source: Source, data: bytes) -> None:
+        """Add a value to the output."""
+        with self._lock:
+            if self._write is not None:
+                self._buffer.append(source, data)
+                self._write_soon()
+
+    def add_progress(self, data: bytes) -> None:
+        """Replace the progress."""
+        with self._lock:
+            if self._write is not None:
+                self._buffer.set_progress(data)
+                self._write_soon()
+
+    def wait_if_behind(self) -> None:
+        """Block the calling thread while the store is behind, unless it runs the event loop."""
+        with self._lock:
+            if not self.is_behind or threading.get_ident() == self._loop_thread:
+                return
+            has_caught_up = self._has_caught_up = self._has_caught_up or threading.Event()
+        has_caught_up.wait()
+
+    def _release_threads(self) -> None:
+        has_caught_up, self._has_caught_up = self._has_caught_up, None
+        if has_caught_up is not None:
+            has_caught_up.set()
+
+    def _write_soon(self) -> None:
+        if self._is_write_due:
+            return
+        self._is_write_due = self.has_values = True
+        if threading.get_ident() == self._loop_thread:
+            self._start_timer()
+            return
+        with suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self._start_timer, context=self._context)
+
+    def _start_timer(self) -> None:
+        if self._write is not None:
+            self._timer = self._loop.call_later(
+                _WRITE_DELAY_S, self._on_timer, context=self._context
+            )
+
+    def _on_timer(self) -> None:
+        with self._lock:
+            self._is_write_due = False
+        if self._write is not None and self._buffer.has_changes:
+            self._write()
+
+    # --- for the journal ---
+
+    def take_rows(self) -> tuple[list[tuple[bytes, bytes]], bool]:
+        """Return the rows for the next write, and whether they are all. If not, the write must have
+        no other change.
+        """
+        with self._lock:
+            buffer = self._buffer
+            excess = buffer.take_excess()
+            rows = excess or buffer.take_all()
+            if not buffer.is_behind:
+                self._release_threads()
+        return rows, not excess
+
+
+class StepOutput:
+    """The `OutputSink` of one attempt of a step, and the `RemoteSink` of its worker process.
+
+    It ignores values once the attempt has finished or nothing waits for it. They would appear among
+    those of the next attempt.
+    """
+
+    __slots__ = ("_attempt", "_job", "_source", "call")
+
+    codec = OutputCodec
+
+    def __init__(self, job: JobOutput, call: Call, attempt: int) -> None:
+        self._job = job
+        self.call: Call | None = call  # None once the attempt has finished
+        self._attempt = attempt
+        self._source: Source | None = None
+
+    @property
+    def is_full(self) -> bool:
+        """See `JobOutput.is_full`."""
+        return self._job.is_full
+
+    @property
+    def is_behind(self) -> bool:
+        """See `JobOutput.is_behind`."""
+        return self._job.is_behind
+
+    def emit(self, value: object) -> None:
+        """See `flows.emit`."""
+        data = OutputCodec.dump(value, "emit")
+        self._job.wait_if_behind()
+        if self._job.is_full:
+            raise OutputCodec.full_error()
+        self.add(data)
+
+    def set_progress(self, value: object) -> None:
+        """See `flows.set_progress`."""
+        self.add_progress(OutputCodec.dump(value, "set_progress"))
+
+    def add(self, data: bytes) -> None:
+        """Add a serialized value to the output."""
+        call = self.call
+        if call is None or call.is_abandoned:
+            return
+        if self._source is None:
+            step = f"{call.name}:{call.key.text[:_STEP_KEY_CHARACTERS]}"
+            self._source = Source(step, self._attempt)
+        self._job.add(self._source, data)
+
+    def add_progress(self, data: bytes) -> None:
+        """Replace the progress by a serialized value."""
+        call = self.call
+        if call is not None and not call.is_abandoned:
+            self._job.add_progress(data)
