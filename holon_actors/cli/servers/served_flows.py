@@ -82,8 +82,13 @@ def loaded_schedules(target: str) -> list[Schedule]:
     module = sys.modules.get("holon_actors.durable.schedules.schedule")  # slow to import
     found = [each for each in public if module is not None and isinstance(each, module.Schedule)]
     if found and names_flow(target):
-        found = [each for each in found if each.flow.body is load_one(target).body]
+        found = [each for each in found if _is_schedule_of(each, flow_to_call(target))]
     return list(dict.fromkeys(found))
+
+
+def _is_schedule_of(schedule: Schedule, flow: Flow[Any, Any]) -> bool:
+    own = schedule.flow
+    return own == flow.meta.name if isinstance(own, str) else own.body is flow.body
 
 
 def loaded_entities(target: str | None, packages: Iterable[str] = ()) -> list[type[Entity[Any]]]:

@@ -5,16 +5,30 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import SECOND, Peers, ScheduleRow, declared_by, keys, time_of
+from holon_actors.durable.rows import (
+    SECOND,
+    Peers,
+    ScheduleRow,
+    declared_by,
+    keys,
+    schedule_rows,
+    time_of,
+)
+from holon_actors.storage.store import Range, Snapshot
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["ScheduleInfo", "read_schedules"]
+
+_PAGE = 500  # rows of each kind
+_PREFIX_BYTES = 64  # of a long name that its key keeps
 
 
 @wire_named("holon_actors.durable.schedules.stored.ScheduleInfo")
 @dataclass(frozen=True, slots=True)
 class ScheduleInfo:
-    """A schedule that an engine has started at some time. Times are Unix timestamps in seconds."""
+    """A schedule that is stored, or that an engine has declared at some time. Times are Unix
+    timestamps in seconds.
+    """
 
     name: str
     flow: str
@@ -24,30 +38,76 @@ class ScheduleInfo:
     last_job: str | None  # its id; the job may have expired
     next_at: float | None  # None if this machine lacks the time zone
     missed: int  # the times that never got a job
-    active: bool  # a running engine declares it
+    active: bool  # a running engine declares it, or has the flow of a stored one
+    stored: bool = False  # by `put_schedule`
+    key: str | None = None  # of the jobs of a stored schedule
+    tags: tuple[str, ...] = ()  # likewise
 
 
-async def read_schedules(connection: StoreConnection) -> list[ScheduleInfo]:
-    """Return the schedules of a store, by name."""
-    snapshot = await connection.read([keys.under(keys.SCHEDULES), keys.under(keys.LEASES)])
-    leases = Peers.of(snapshot.rows[1], snapshot.now).leases
-    found = []
-    for row in (ScheduleRow.of(each.value) for each in snapshot.rows[0]):
-        try:
-            following = row.times.next_after(max(row.decided, time_of(snapshot.now)))
-        except KeyError:
-            following = None
-        last_at, next_at = (None if at is None else at / SECOND for at in (row.last, following))
-        info = ScheduleInfo(
-            name=row.name,
-            flow=row.flow,
-            expression=row.times.expression,
-            tz=row.tz,
-            last_at=last_at,
-            last_job=row.last_job,
-            next_at=next_at,
-            missed=row.missed,
-            active=any(declared_by(lease, row.name) for lease in leases),
-        )
-        found.append(info)
-    return found
+async def read_schedules(
+    connection: StoreConnection,
+    limit: int | None = None,
+    *,
+    prefix: str = "",
+    after: str | None = None,
+) -> list[ScheduleInfo]:
+    """Return the schedules of a store by name: those whose name has a prefix, and follows `after`.
+    Raises `StoreUnavailable`.
+    """
+    shared = keys.text(prefix)[:-1][:_PREFIX_BYTES]
+    start = shared if after is None else max(shared, keys.text(after) + b"\x00")
+    found: list[ScheduleInfo] = []
+    while limit is None or len(found) < limit:
+        page = _PAGE if limit is None else min(limit + 1, _PAGE)
+        kinds = (keys.SCHEDULES, schedule_rows.STORED)
+        ranges = [Range(kind + start, keys.after(kind + shared), page) for kind in kinds]
+        async with connection.time_limit():
+            snapshot = await connection.read([*ranges, keys.under(keys.LEASES)])
+        # Behind the end of a full page, rows of its kind may be missing.
+        ends = [rows[-1].key[1:] for rows in snapshot.rows[:2] if len(rows) == page]
+        infos = _infos_in(snapshot, min(ends, default=None))
+        found += (each for each in infos if each.name.startswith(prefix))
+        if not ends:
+            break
+        start = min(ends) + b"\x00"
+    return found[:limit]
+
+
+def _infos_in(snapshot: Snapshot, last: bytes | None) -> list[ScheduleInfo]:
+    """Return the schedules up to a key. Of two with one name, it is the one that is in effect."""
+    declared_rows, stored_rows, leases = snapshot.rows
+    peers = Peers.of(leases, snapshot.now)
+    fired_flows = schedule_rows.firing_since(peers)
+    now = time_of(snapshot.now)
+    infos = {}
+    for row in stored_rows:
+        if (stored := schedule_rows.schedule_in(row)) is not None:
+            infos[row.key[1:]] = _info_of(stored, now, is_active=stored.flow in fired_flows)
+    for row in declared_rows:
+        declared = ScheduleRow.of(row.value)
+        is_active = any(declared_by(lease, declared.name) for lease in peers.leases)
+        if is_active or row.key[1:] not in infos:
+            infos[row.key[1:]] = _info_of(declared, now, is_active=is_active)
+    return [infos[key] for key in sorted(infos) if last is None or key <= last]
+
+
+def _info_of(row: ScheduleRow, now: int, *, is_active: bool) -> ScheduleInfo:
+    try:
+        following = row.times.next_after(max(row.decided, now))
+    except KeyError:
+        following = None
+    stored = row if isinstance(row, schedule_rows.StoredSchedule) else None
+    return ScheduleInfo(
+        name=row.name,
+        flow=row.flow,
+        expression=row.times.expression,
+        tz=row.tz,
+        last_at=None if row.last is None else row.last / SECOND,
+        last_job=row.last_job,
+        next_at=None if following is None else following / SECOND,
+        missed=row.missed,
+        active=is_active,
+        stored=stored is not None,
+        key=None if stored is None else stored.key,
+        tags=() if stored is None else tuple(stored.tags),
+    )

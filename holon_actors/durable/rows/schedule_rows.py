@@ -10,13 +10,14 @@ The schedule's row guards every write of the others, and of its jobs.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import expiry_of
-from holon_actors.durable.rows.layouts import pack, unpack
+from holon_actors.durable.rows.layouts import HOLON_VERSION, pack, unpack
+from holon_actors.durable.rows.peers import Peers
 from holon_actors.durable.rows.schedule_layouts import ScheduleRow
-from holon_actors.durable.rows.schedule_times import SECOND
+from holon_actors.durable.rows.schedule_times import SECOND, time_of
 from holon_actors.storage.store import ABSENT, Row, Write
 
 STORED = b"r"
@@ -40,8 +41,20 @@ class StoredSchedule(ScheduleRow):
 
     def is_defined_as(self, other: StoredSchedule) -> bool:
         """Return whether two schedules differ only in how far they have come."""
-        progress = {"decided": 0, "last": None, "missed": 0, "check_at": None}
-        return astuple(replace(self, **progress)) == astuple(replace(other, **progress))  # type: ignore[arg-type]
+        return other == replace(
+            self,
+            decided=other.decided,
+            last=other.last,
+            missed=other.missed,
+            check_at=other.check_at,
+        )
+
+    def is_due(self, now: int) -> bool:
+        """Return whether a time or a check is due. Raises `KeyError` if this machine lacks the time
+        zone.
+        """
+        times = (self.times.next_after(self.decided), self.check_at)
+        return any(time is not None and time <= now for time in times)
 
     @property
     def due_keys(self) -> list[bytes]:
@@ -64,6 +77,18 @@ def input_key(name: str) -> bytes:
 def due_prefix(flow: str) -> bytes:
     """Return the prefix of the rows by which engines find the due schedules of a flow."""
     return DUE + keys.text(flow)
+
+
+def firing_since(peers: Peers) -> dict[str, int]:
+    """Return the flows whose stored schedules a running engine fires, each with the start of the
+    oldest such engine. Those of 0.2.0 fire none.
+    """
+    return {
+        flow: time_of(lease.started_at)
+        for lease in reversed(peers.leases)
+        if HOLON_VERSION in lease.capabilities
+        for flow, _ in lease.flows
+    }
 
 
 def schedule_in(row: Row | None) -> StoredSchedule | None:
@@ -107,6 +132,6 @@ def change(
 
 
 def deletion(name: str, found: Row, row_version: int, deletes: Sequence[bytes] = ()) -> Write:
-    """Return the write that deletes a schedule or a reservation, and further rows."""
+    """Return the write that deletes a schedule, and further rows."""
     all_deletes = [*_dependent_keys(found), input_key(name), *deletes]
     return Write(found.key, found.stamp, row_version, None, (), all_deletes)

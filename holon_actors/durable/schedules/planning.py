@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 
-from holon_actors.durable.rows import SECOND, Times
+from holon_actors.durable.rows import SECOND, Times, schedule_rows
 
-__all__ = ["BATCH", "Plan", "plan"]
+__all__ = ["BATCH", "Plan", "after_plan", "plan", "replacing"]
 
 BATCH = 100  # jobs in one write
 _COUNTED = 10_000  # missed times of a cron expression in one plan
 _ON_TIME = SECOND  # an engine that is only this late has missed nothing
 _SKIP_AFTER = 60 * SECOND
+_CHECK_MAX = 3_600 * SECOND  # between two checks of a stored schedule that waits for its last job
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,10 +26,18 @@ class Plan:
 
 
 def plan(
-    times: Times, catchup: str, *, decided: int, now: int, since: int, max_jobs: int = BATCH
+    times: Times,
+    catchup: str,
+    *,
+    decided: int,
+    now: int,
+    since: int,
+    max_jobs: int = BATCH,
+    working_since: int | None = None,
 ) -> Plan:
-    """Return the plan for the times after `decided`, with at most `max_jobs` jobs. This engine has
-    declared the schedule `since` then.
+    """Return the plan for the times after `decided`, with at most `max_jobs` jobs. An engine has
+    had the schedule `since` then. A time is not late for having waited behind other schedules, on
+    which the engine has been `working_since` then.
     """
     if catchup == "all":
         jobs = _first(times, decided, now, max_jobs)
@@ -36,13 +45,47 @@ def plan(
     due, latest = times.between(decided, now, _COUNTED)
     if not due:
         return Plan(decided)
-    if catchup == "skip" and (not max_jobs or latest <= since or _is_late(times, latest, now)):
+    seen_at = now if working_since is None else working_since
+    if catchup == "skip" and (not max_jobs or latest <= since or _is_late(times, latest, seen_at)):
         return Plan(latest, (), due)
     on_time = max(decided, since, now - _ON_TIME) if max_jobs > 1 else latest
     before = min(on_time, latest - 1)
     missed, last_missed = times.between(decided, before, _COUNTED)
     jobs = _first(times, before, now, max_jobs)
     return Plan(max(jobs, default=last_missed), jobs, missed)
+
+
+def replacing(
+    new: schedule_rows.StoredSchedule, old: schedule_rows.StoredSchedule | None, now: int
+) -> schedule_rows.StoredSchedule:
+    """Return a schedule as it is stored in place of another one. New times apply from now on."""
+    new = replace(new, decided=now)
+    if old is not None:
+        decided = old.decided if old.times == new.times else max(old.decided, now)
+        new = replace(new, decided=decided, last=old.last, missed=old.missed)
+    following = new.times.next_after(new.decided)
+    return replace(new, check_at=None if following is None else max(following, now))
+
+
+def after_plan(
+    schedule: schedule_rows.StoredSchedule, planned: Plan, now: int, waits_since: int | None
+) -> schedule_rows.StoredSchedule:
+    """Return a stored schedule after a plan, with the time of its next check. If its last job holds
+    it up, `waits_since` is the creation of that job: the older it is, the rarer are the checks.
+    """
+    check_at = schedule.times.next_after(planned.until)
+    if check_at is not None and check_at <= now:
+        check_at = now
+        if waits_since is not None:
+            check_at += min(max((now - waits_since) // 10, SECOND), _CHECK_MAX)
+            check_at = min(check_at, schedule.times.next_after(now) or check_at)
+    return replace(
+        schedule,
+        decided=planned.until,
+        last=max(planned.jobs, default=schedule.last),
+        missed=schedule.missed + planned.missed,
+        check_at=check_at,
+    )
 
 
 def _first(times: Times, after: int, now: int, limit: int) -> tuple[int, ...]:

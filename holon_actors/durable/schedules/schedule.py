@@ -1,8 +1,8 @@
-"""`Schedule`: what users declare."""
+"""`Schedule`: what users declare or store."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import UTC, tzinfo
 from enum import Enum
 from typing import Any, Literal
@@ -10,13 +10,12 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSimError
 
-from holon_actors.durable.client import ID_MAX
-from holon_actors.durable.rows import Times, moment_of, time_of
+from holon_actors.durable.client import ID_MAX, SubmitOptions
+from holon_actors.durable.rows import Times, time_of
+from holon_actors.durable.schedules.scheduled_jobs import default_input
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.shape import entry_of
 from holon_actors.serving.catalog import Catalog
 from holon_actors.typed_values.setting_checks import check_one_of, require
 
@@ -37,13 +36,14 @@ class _Default(Enum):
 
 class Schedule:
     """Creates a job at each time of a cron expression or an interval, while a `DurableEngine` has
-    it in `schedules`.
+    it in `schedules`, or after `put_schedule` has stored it.
 
     Each time has one job, with the id `NAME@2026-03-29T01:00:00Z`, however many engines run. There
-    is none for a time before the schedule was first started.
+    is none for a time before the schedule was first started or stored.
 
     Args:
-        flow: a flow or function. The engine registers it.
+        flow: a flow or function, or the name of a flow. An engine that declares the schedule
+            registers the flow, or needs one with that name in `flows`.
         cron: minute, hour, day, month and weekday, as in "30 2 * * *". With six fields, the first
             is the second.
         every: an interval, instead of `cron`. It counts from 1970, so "1h" is each full hour.
@@ -57,6 +57,8 @@ class Schedule:
         catchup: which of the missed times get a job later: the "latest", "all", or none ("skip").
         overlap: whether to create a job while the previous one is unfinished and not paused.
             Otherwise such a time is missed, and `catchup` applies to it.
+        key: the `key` of each job.
+        tags: the `tags` of each job.
 
     Raises:
         ConfigError: an argument is invalid.
@@ -64,7 +66,7 @@ class Schedule:
 
     def __init__(
         self,
-        flow: Flow[Any, Any] | Callable[..., Any],
+        flow: Flow[Any, Any] | Callable[..., Any] | str,
         cron: str | None = None,
         *,
         every: Duration | None = None,
@@ -74,18 +76,29 @@ class Schedule:
         timeout: Duration | None = None,
         catchup: Catchup = "latest",
         overlap: bool = False,
+        key: str | None = None,
+        tags: str | Iterable[str] | None = None,
     ) -> None:
-        require("Schedule(flow)", flow, callable(flow), "a flow or a function")
+        is_flow = 0 < len(flow) <= _NAME_MAX if isinstance(flow, str) else callable(flow)
+        require("Schedule(flow)", flow, is_flow, "a flow, a function, or the name of a flow")
         is_name = 0 < len(name) <= _NAME_MAX if isinstance(name, str) else name is None
         require("Schedule(name)", name, is_name, f"a string of 1 to {_NAME_MAX} characters")
         check_one_of("Schedule(catchup)", catchup, ("latest", "all", "skip"))
         require("Schedule(overlap)", overlap, isinstance(overlap, bool), "True or False")
-        served = Catalog().add(name, flow)
-        self.flow = served.flow
-        self.name = served.name
+        self.flow: Flow[Any, Any] | str
+        if isinstance(flow, str):
+            self.flow = str.__str__(flow)  # such as a member of a `StrEnum`
+            self.name = str.__str__(name or flow)
+        else:
+            served = Catalog().add(name, flow)
+            self.flow = served.flow
+            self.name = served.name
         self.catchup = catchup
         self.overlap = overlap
-        self.timeout = None if timeout is None else seconds_of("Schedule(timeout)", timeout)
+        self._options = SubmitOptions.checked("Schedule", timeout=timeout, key=key, tags=tags)
+        self.timeout = self._options.timeout_s
+        self.key = self._options.key
+        self.tags = tuple(self._options.tags or ())
         self._times = _times_of(cron, every, _zone_name(tz))
         self._input = input
 
@@ -99,13 +112,12 @@ class Schedule:
         """The name of the time zone."""
         return self._times.tz
 
-    def _input_at(self, time: int) -> Any:
-        if self._input is not _Default.TIME:
-            return self._input
-        body = entry_of(self.flow).body
-        if isinstance(body, FunctionBody) and body.parameters.shape == "none":
-            return None
-        return moment_of(time, self._times.zone)
+    @property
+    def _has_input(self) -> bool:
+        return self._input is not _Default.TIME
+
+    def _input_at(self, time: int, flow: Flow[Any, Any]) -> Any:
+        return self._input if self._has_input else default_input(flow, self._times, time)
 
     def __repr__(self) -> str:
         return f"<schedule {self.name!r}: {self.expression} ({self.tz})>"

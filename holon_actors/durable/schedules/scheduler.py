@@ -1,4 +1,4 @@
-"""Creates the jobs of an engine's schedules.
+"""Creates the jobs of the schedules that an engine declares.
 
 All engines that declare a schedule try to. One write advances the schedule's row and stores the
 jobs, so that one of them succeeds, and a crash loses nothing.
@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextvars import Context
 from dataclasses import astuple, replace
 from functools import partial
+from typing import Any, NamedTuple
 
 from holon_actors.durable.claiming import Capacity, Leases
 from holon_actors.durable.client import NewJob, new_job
@@ -29,36 +30,50 @@ from holon_actors.durable.rows import (
     job_id_of,
     keys,
     schedule_key,
+    schedule_rows,
     time_of,
 )
 from holon_actors.durable.schedules.planning import BATCH, Plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
+from holon_actors.durable.schedules.scheduled_jobs import (
+    BATCH_BYTES,
+    holds_up_schedule,
+    rows_of_jobs,
+)
 from holon_actors.errors import ConfigError
-from holon_actors.flows import FlowInputError
-from holon_actors.jobs import FINISHED
+from holon_actors.flows import Flow, FlowInputError
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import require
 
 __all__ = ["Scheduler", "declare"]
 
 _POLL_INTERVAL_S = 10.0  # the longest sleep, as a clock may be set
-_BATCH_BYTES = 4 << 20
 
 _log = logging.getLogger("holon_actors.durable")
 
 
-def declare(schedules: Schedule | Iterable[Schedule], registry: Registry) -> dict[Schedule, str]:
-    """Register the flows of schedules, and return the name of each one's flow. Raises
-    `ConfigError`, and `CodecError` for an input that cannot be stored.
+class NamedFlow(NamedTuple):
+    """The flow of a schedule, and its name in the store."""
+
+    name: str
+    flow: Flow[Any, Any]
+
+
+def declare(
+    schedules: Schedule | Iterable[Schedule], registry: Registry
+) -> dict[Schedule, NamedFlow]:
+    """Register the flows of schedules, and return the flow of each. Raises `ConfigError`, and
+    `CodecError` for an input that cannot be stored.
     """
     given = [*schedules] if isinstance(schedules, Iterable) else [schedules]
     are_valid = all(isinstance(each, Schedule) for each in given)
     require("DurableEngine(schedules)", schedules, are_valid, "a list of `Schedule` objects")
-    flows: dict[Schedule, str] = {}
-    for each in dict.fromkeys(given):
+    flows: dict[Schedule, NamedFlow] = {}
+    # Those with the name of a flow come last, as another one may register it.
+    for each in sorted(dict.fromkeys(given), key=lambda each: isinstance(each.flow, str)):
         if any(other.name == each.name for other in flows):
             raise ConfigError(f"two schedules have the name {each.name!r}: give one a `name=`")
-        flows[each] = registry.adopt(each.flow, each.name)
+        flows[each] = _flow_of(each, registry)
         try:
             _job_at(each, flows[each], 0, b"")
         except FlowInputError as error:
@@ -67,19 +82,33 @@ def declare(schedules: Schedule | Iterable[Schedule], registry: Registry) -> dic
     return flows
 
 
-def _job_at(schedule: Schedule, flow: str, time: int, nonce: bytes) -> NewJob:
+def _flow_of(schedule: Schedule, registry: Registry) -> NamedFlow:
+    flow = schedule.flow
+    if not isinstance(flow, str):
+        return NamedFlow(registry.adopt(flow, schedule.name), flow)
+    versions = [each.flow for each in registry.catalog if each.name == flow]
+    if not versions:
+        raise ConfigError(
+            f"schedule {schedule.name!r} is for the flow {flow!r}, which this engine does not have:"
+            " add it to `flows`, or store the schedule with `put_schedule`"
+        )
+    return NamedFlow(flow, versions[-1])
+
+
+def _job_at(schedule: Schedule, named: NamedFlow, time: int, nonce: bytes) -> NewJob:
     job_id = job_id_of(schedule.name, time)
-    return new_job(job_id, nonce, schedule.flow, schedule._input_at(time), name=flow)
+    data = schedule._input_at(time, named.flow)
+    return new_job(job_id, nonce, named.flow, data, name=named.name)
 
 
 class Scheduler:
-    """The schedules of one engine. Each has a periodic task, so that one that fails delays no
-    other.
+    """The schedules that one engine declares. Each has a periodic task, so that one that fails
+    delays no other.
     """
 
     def __init__(
         self,
-        flows: dict[Schedule, str],
+        flows: dict[Schedule, NamedFlow],
         *,
         connection: StoreConnection,
         context: Context,
@@ -121,7 +150,7 @@ class _Declared:
     def __init__(
         self,
         schedule: Schedule,
-        flow: str,
+        flow: NamedFlow,
         connection: StoreConnection,
         context: Context,
         capacity: Capacity,
@@ -143,7 +172,11 @@ class _Declared:
 
     async def check(self, *, retry_config_errors: bool, fire: bool = True) -> float | Idle:
         """Do what is due. Returns the seconds until the next check."""
-        ranges = [keys.only(schedule_key(self.name)), keys.under(keys.LEASES)]
+        ranges = [
+            keys.only(schedule_key(self.name)),
+            keys.under(keys.LEASES),
+            keys.only(schedule_rows.stored_key(self.name)),
+        ]
         snapshot = await self._connection.read(ranges, retry_config_errors=retry_config_errors)
         now = time_of(snapshot.now)
         found = next(iter(snapshot.rows[0]), None)
@@ -153,22 +186,39 @@ class _Declared:
         if self._capacity.is_draining or (declared and declared[-1] != self.times):
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
         row = None if found is None else ScheduleRow.of(found.value)
-        if found is None or row is None or (row.times, row.flow) != (self.times, self._flow):
+        if found is None or row is None or (row.times, row.flow) != (self.times, self._flow.name):
             await self._connection.write(
                 self._definition(found, now), retry_config_errors=retry_config_errors
             )
             return 0.0
+        stored_row = next(iter(snapshot.rows[2]), None)
+        stored = schedule_rows.schedule_in(stored_row)
+        if stored is not None and stored.last is not None and stored.last > (row.last or 0):
+            row = replace(row, decided=max(row.decided, stored.last), last=stored.last)
         due = self.times.next_after(row.decided)
         if due is None or due > now or not fire:
             due_s = math.inf if due is None else max(due / SECOND - snapshot.now, 1e-3)
             return Idle(min(due_s, _POLL_INTERVAL_S), due_s)
         if len(declared) > 1 and now - SECOND < due <= self._since:
             return POLL_S  # an engine that was running at that time is about to create the job
+        if stored_row is not None and not await self._overrule(stored_row, now):
+            return 0.0
         return await self._fire(row, found.stamp, now, self._since)
+
+    async def _overrule(self, row: Row, now: int) -> bool:
+        """Take the times until now away from the stored schedule with this name, whose jobs would
+        have the same ids. Returns False if that has changed meanwhile.
+        """
+        stored = schedule_rows.schedule_in(row)
+        if stored is None or (self.times.next_after(stored.decided) or math.inf) > now:
+            return True
+        row_version = self._connection.new_row_version()
+        write = schedule_rows.change(row, replace(stored, decided=now), row_version)
+        return await self._connection.write(write, retry_config_errors=True)
 
     def _definition(self, found: Row | None, now: int) -> Write:
         """Return the write for a new or changed schedule. Changed times apply from now on."""
-        row = ScheduleRow(self.name, self._flow, *astuple(self.times), decided=now)  # type: ignore[misc]
+        row = ScheduleRow(self.name, self._flow.name, *astuple(self.times), decided=now)  # type: ignore[misc]
         if found is not None:
             old = ScheduleRow.of(found.value)
             decided = old.decided if old.times == self.times else max(old.decided, now)
@@ -215,7 +265,7 @@ class _Declared:
         if not job_id:
             return False
         (row,) = await self._connection.get([keys.head(job_id)], retry_config_errors=True)
-        return row is not None and Head.of(row.value).status not in (*FINISHED, "paused")
+        return row is not None and holds_up_schedule(Head.of(row.value))
 
     async def _write(self, row: ScheduleRow, expected: int, planned: Plan) -> bool:
         """Store a plan, or its first jobs if they are large. Returns whether it was applied."""
@@ -242,21 +292,18 @@ class _Declared:
         """
         connection = self._connection
         size = 0
-        puts: list[tuple[bytes, bytes]] = []
+        jobs = []
         heads = [keys.head(job_id_of(self.name, time)) for time in times]
         taken = await connection.get(heads, retry_config_errors=True)
         for at, time in enumerate(times):
-            if size > _BATCH_BYTES:
-                return puts, tuple(times[:at])
+            if size > BATCH_BYTES:
+                times = times[:at]
+                break
             if taken[at] is None:
                 # Without the trace of whatever has woken this periodic task.
                 job = self._context.copy().run(
                     _job_at, self._schedule, self._flow, time, connection.rng.randbytes(16)
                 )
-                job.schedule(
-                    connection.ordered(connection.in_seconds(0)), timeout_s=self._schedule.timeout
-                )
-                write = job.write(row_version)
-                puts += [(write.key, job.head.packed()), *write.puts]
+                jobs.append(job)
                 size += len(job.given.value)
-        return puts, tuple(times)
+        return rows_of_jobs(jobs, self._schedule._options, connection, row_version), tuple(times)

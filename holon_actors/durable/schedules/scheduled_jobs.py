@@ -1,0 +1,46 @@
+"""The jobs of schedules, whether an engine declares them or a client has stored them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Any
+
+from holon_actors.durable.client import NewJob, SubmitOptions
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Head, Times, moment_of
+from holon_actors.flows import Flow
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.shape import entry_of
+from holon_actors.jobs import FINISHED
+
+__all__ = ["BATCH_BYTES", "default_input", "holds_up_schedule", "rows_of_jobs"]
+
+BATCH_BYTES = 4 << 20  # of the inputs in one commit
+
+
+def default_input(flow: Flow[Any, Any], times: Times, time: int) -> datetime | None:
+    """Return the input of a job whose schedule has none: its time, if the flow has a parameter."""
+    body = entry_of(flow).body
+    if isinstance(body, FunctionBody) and body.parameters.shape == "none":
+        return None
+    return moment_of(time, times.zone)
+
+
+def holds_up_schedule(head: Head) -> bool:
+    """Return whether the next job of a schedule without `overlap` has to wait for this one."""
+    return head.status not in (*FINISHED, "paused")
+
+
+def rows_of_jobs(
+    jobs: Iterable[NewJob], options: SubmitOptions, connection: StoreConnection, row_version: int
+) -> list[tuple[bytes, bytes]]:
+    """Return the rows of jobs that are due now, for one write that their schedule's row guards."""
+    rows: dict[bytes, bytes] = {}  # jobs with a key share a notice
+    for job in jobs:
+        options.apply_to(job.head)
+        job.schedule(connection.ordered(connection.in_seconds(0)), timeout_s=options.timeout_s)
+        write = job.write(row_version)
+        rows[write.key] = job.head.packed()
+        rows.update(write.puts)
+    return list(rows.items())
