@@ -240,9 +240,23 @@ class DurableEngine:
         """Return the names of the suspended flows, sorted."""
         return self._read(self._engine.suspended)
 
-    def schedules(self) -> list[durable.ScheduleInfo]:
-        """Return all schedules that an engine of the store has ever started."""
-        return self._read(self._engine.schedules)
+    def put_schedule(self, schedule: durable.Schedule) -> None:
+        """Store a schedule, or replace the one with its name."""
+        self._loop.run(self._engine.put_schedule(schedule))
+
+    def delete_schedule(self, name: str) -> bool:
+        """Delete a stored schedule, and return whether there was one."""
+        return self._loop.run(self._engine.delete_schedule(name))
+
+    def schedules(
+        self,
+        most: int | None = None,
+        *,
+        prefix: str = "",
+        after: str | durable.ScheduleInfo | None = None,
+    ) -> list[durable.ScheduleInfo]:
+        """Return the stored and the declared schedules by name: all, or a page of them."""
+        return self._read(lambda: self._engine.schedules(most, prefix=prefix, after=after))
 
     def describe(self, id: str) -> durable.DurableJobDetails:  # noqa: A002
         """Return a job's status, input and steps."""

@@ -14,7 +14,7 @@ from typing import Any, Literal, Self
 
 from holon_actors.actors import ActorSystem
 from holon_actors.durable.admin import record_secret_flows
-from holon_actors.durable.client import JobClient, JobStore
+from holon_actors.durable.client import JobStore
 from holon_actors.durable.connection import DurableSupervisor, current_engine, shared_system
 from holon_actors.durable.entities import (
     Entities,
@@ -28,7 +28,13 @@ from holon_actors.durable.host import JobRunner, prepare_steps
 from holon_actors.durable.metrics import EngineMetrics
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, Outcome
-from holon_actors.durable.schedules import Schedule, Scheduler, declare
+from holon_actors.durable.schedules import (
+    Schedule,
+    ScheduleClient,
+    Scheduler,
+    StoredScheduler,
+    declare,
+)
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation, active_probe
 from holon_actors.flows.context import Context as FlowContext
@@ -63,7 +69,7 @@ _STARTED = ("running", "draining")
 _log = logging.getLogger("holon_actors.durable")
 
 
-class DurableEngine(JobClient):
+class DurableEngine(ScheduleClient):
     """Runs flows as jobs whose steps are recorded in a store, so that they survive the process.
 
     Use it as `async with DurableEngine(...) as engine:`. It then continues the unfinished jobs of
@@ -85,6 +91,7 @@ class DurableEngine(JobClient):
         entities: the `Entity` classes that this engine hosts. Other processes can ask them if
             `system` has a `bind`.
         max_active: the number of entities in memory; those that were idle longest are passivated.
+        exclusive: it claims only the jobs that require one of its `labels`.
 
     Raises:
         ConfigError: a setting or the store's address is invalid, or a flow is a generator.
@@ -105,6 +112,7 @@ class DurableEngine(JobClient):
         *,
         entities: Iterable[type[Entity[Any]]] = (),
         max_active: int = 100_000,
+        exclusive: bool = False,
     ) -> None:
         check_integer("DurableEngine(max_concurrency)", max_concurrency, 1)
         check_one_of("DurableEngine(isolation)", isolation, ISOLATIONS)
@@ -112,7 +120,12 @@ class DurableEngine(JobClient):
         require("DurableEngine(system)", system, is_system, "ActorSystem(...) or None")
         self._lease_s = seconds_of("DurableEngine(lease)", lease)
         retention_s = seconds_of("DurableEngine(retention)", retention)
-        super().__init__(store_at(store), Registry(flows, _labels_of(labels)), retention_s)
+        own_labels = _labels_of(labels)
+        require("DurableEngine(exclusive)", exclusive, isinstance(exclusive, bool), "True or False")
+        is_possible = bool(own_labels) or not exclusive
+        require("DurableEngine(exclusive)", exclusive, is_possible, "labels= with it")
+        registry = Registry(flows, own_labels, is_exclusive=exclusive)
+        super().__init__(store_at(store), registry, retention_s)
         self._schedules = declare(schedules, self._registry)
         self._entities = Entities(self, entities, max_active)
         self.max_concurrency = max_concurrency
@@ -274,11 +287,20 @@ class DurableEngine(JobClient):
             report=runner.report,
             on_created=runner.poll_soon,
         )
-        runner.periodic_tasks += scheduler.periodic_tasks
+        stored = runner.poller.watcher = StoredScheduler(
+            connection=jobs.connection,
+            registry=self._registry,
+            leases=runner.leases,
+            capacity=runner.capacity,
+            report=runner.report,
+            on_created=runner.poll_soon,
+        )
+        runner.periodic_tasks += [*scheduler.periodic_tasks, stored.periodic_task]
 
         def on_unloaded(head: Head, outcome: Outcome | None) -> None:
             jobs.outcomes.notify(head, outcome)
             scheduler.job_unloaded(head)
+            stored.job_unloaded(head)
 
         runner.on_unloaded = on_unloaded
         return scheduler

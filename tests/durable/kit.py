@@ -7,10 +7,13 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import time
 from collections import Counter
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
+from holon_actors.storage.memory_store import MemoryStore
+from holon_actors.storage.store import Range, StoreFailure
 from holon_actors.testing import Simulation
 
 LEASE_S = 10.0
@@ -82,6 +85,32 @@ class World:
 
     async def steps(self, job):
         return [(each.name, each.status) for each in (await self.client.describe(job.id)).steps]
+
+
+class CountingStore(MemoryStore):
+    """Counts the commits, and the rows that reads return."""
+
+    def __init__(self):
+        super().__init__(time.time)
+        self.commits = self.rows_read = 0
+        self.commits_until_outage = None
+
+    async def read(self, ranges, counted=()):
+        snapshot = await super().read(ranges, counted)
+        self.rows_read += sum(map(len, snapshot.rows))
+        return snapshot
+
+    async def commit(self, writes):
+        if self.commits == self.commits_until_outage:
+            raise StoreFailure("the disk is full")
+        self.commits += 1
+        return await super().commit(writes)
+
+
+async def all_rows(world):
+    """Return the keys of all rows in the store."""
+    (rows,) = (await world.sim.store().read([Range(b"", b"\xff")])).rows
+    return [row.key for row in rows]
 
 
 def simulated(test):

@@ -96,7 +96,7 @@ class CrashStore:
         for head in (each for each in heads if each.status == "paused"):
             return str(JobPaused(head.id, head.pause_reason or "", head.step, head.error))
         runner.poll_soon()
-        if any(head.status != "waiting" or head.ready_at is not None for head in heads):
+        if any(_can_run(head, job_id, runner) for head in heads):
             return None
         now = self._now()
         if (await self.store.read([keys.until(keys.TIMERS, now, 1)])).rows[0]:
@@ -126,6 +126,14 @@ class CrashStore:
         for head in await self._unfinished():
             records += await read_records(self._jobs.connection, head.id)
         return sorted(records, key=lambda each: each.started_at)
+
+
+def _can_run(head: Head, job_id: str, runner: JobRunner) -> bool:
+    """Return False for a job that waits, and for a submitted one that no engine will take."""
+    if head.id != job_id and head.parent is None and runner.registry.is_unknown(head.flow):
+        return False
+    is_delayed = head.status == "queued" and not head.has_started
+    return head.ready_at is not None or not (is_delayed or head.status == "waiting")
 
 
 def _crash_at(commits: int, records: list[Record]) -> Crash:

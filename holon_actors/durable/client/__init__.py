@@ -4,8 +4,13 @@ from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient
 from holon_actors.durable.client.job_lists import JobFilter, position_of
 from holon_actors.durable.client.job_store import JobStore
-from holon_actors.durable.client.job_streams import Output, StreamPosition, StreamUpdate
-from holon_actors.durable.client.job_trees import resume_tree
+from holon_actors.durable.client.job_streams import (
+    Output,
+    StreamPosition,
+    StreamUpdate,
+    progress_of,
+)
+from holon_actors.durable.client.job_trees import plan_resume, resume_tree
 from holon_actors.durable.client.keyed_jobs import why_held
 from holon_actors.durable.client.keywords import JobFilters, JobOptions, ManyJobOptions, many_inputs
 from holon_actors.durable.client.new_jobs import (
@@ -23,6 +28,7 @@ from holon_actors.durable.client.reports import (
     InvalidEvent,
     StepInfo,
     UnreadEvent,
+    info_of,
 )
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
 from holon_actors.durable.client.submit_options import ID_MAX, SubmitOptions, check_id, check_tags
@@ -59,11 +65,14 @@ __all__ = [
     "check_id",
     "check_tags",
     "child_job",
+    "info_of",
     "many_inputs",
     "measure_queue",
     "needs_force",
     "new_job",
+    "plan_resume",
     "position_of",
+    "progress_of",
     "read_job",
     "read_records",
     "read_schedules",

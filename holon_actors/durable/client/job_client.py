@@ -30,7 +30,6 @@ from holon_actors.durable.client.keywords import (
 from holon_actors.durable.client.new_jobs import NewJob, flow_and_name, new_job
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
-from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
 from holon_actors.durable.client.submit_options import IfQueued, SubmitOptions, Tags, check_id
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
@@ -372,12 +371,6 @@ class JobClient:
         jobs = self._jobs
         async with jobs.connection.time_limit():
             return await jobs.suspended()
-
-    async def schedules(self) -> list[ScheduleInfo]:
-        """Return all schedules that an engine of the store has ever started, sorted by name."""
-        connection = self._jobs.connection
-        async with connection.time_limit():
-            return await read_schedules(connection)
 
     async def describe(self, id: str) -> DurableJobDetails:  # noqa: A002
         """Return a job's status, input and steps. Raises `JobNotFound`."""

@@ -35,12 +35,14 @@ class JobFilter:
     tag: str | None = None
     since: float | None = None
     until: float | None = None
+    ids: frozenset[str] | None = None  # for `pages`, which then reads no list
 
     def matches(self, head: Head) -> bool:
         """Return whether a job is selected."""
         submitted = keys.time(head.created_at)
         return (
             head.status in self.statuses
+            and (self.ids is None or head.id in self.ids)
             and self.flow in (None, head.flow)
             and self.key in (None, head.key)
             and (self.tag is None or self.tag in (head.tags or ()))
@@ -96,6 +98,9 @@ class JobLists:
         moves to another selected status is found once. Raises `StoreUnavailable`.
         """
         connection = self._connection
+        if selected.ids is not None:
+            yield await self._by_id(sorted(selected.ids), selected)
+            return
         prefixes = await self.prefixes(selected)
         while prefixes:
             ranges = [selected.range_of(each, before)._replace(limit=size) for each in prefixes]
@@ -117,6 +122,15 @@ class JobLists:
             if len(found) < size:
                 return
             before = found[-1][0]
+
+    async def _by_id(self, ids: Sequence[str], selected: JobFilter) -> list[Head]:
+        found: list[Head] = []
+        for at in range(0, len(ids), _PAGE):
+            async with self._connection.time_limit():
+                rows = await self._connection.get([*map(keys.head, ids[at : at + _PAGE])])
+            jobs = map(self._unreadable.job_of, rows)
+            found += [job.head for job in jobs if job is not None and selected.matches(job.head)]
+        return sorted(found, key=lambda head: position_of(head.created_at, head.id), reverse=True)
 
     async def prefixes(self, selected: JobFilter) -> list[bytes]:
         """Return the prefixes of the lists that have all selected jobs. With both a key and a tag,

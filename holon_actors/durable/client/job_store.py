@@ -50,6 +50,7 @@ from holon_actors.durable.rows import (
     pack,
     schedule_key,
     schedule_of,
+    schedule_rows,
 )
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.outside_waits import without_slot
@@ -143,17 +144,16 @@ class JobStore:
         finally:
             self._poll_soon()
 
-    async def create(
-        self, job: NewJob, options: SubmitOptions = _NO_OPTIONS, _: None = None
-    ) -> Head:
+    async def create(self, job: NewJob, options: SubmitOptions = _NO_OPTIONS) -> Head:
         """Store a job, unless the same one is stored. Returns the stored job's row, or raises
         `KeyReused`.
         """
         connection = self.connection
         head = job.head
-        options = options or _NO_OPTIONS
         name = schedule_of(head.id)
-        wanted = [keys.head(head.id)] + ([] if name is None else [schedule_key(name)])
+        wanted = [keys.head(head.id)]
+        if name is not None:
+            wanted += [schedule_key(name), schedule_rows.stored_key(name)]
         row: Row | None = None
         schedule: list[Row | None] = []
         if self.runner is None or name is not None:
@@ -165,10 +165,12 @@ class JobStore:
             else:
                 (now,) = await self._keyed.next_times([head])
             attempt.schedule_as(options, now, connection)
-            if schedule and schedule[0] is not None:
-                is_created = await self._create_for_schedule(attempt, schedule[0])
-            elif self.runner is None:
-                is_created = await connection.write(attempt.write(connection.new_row_version()))
+            if schedule and (guard := schedule[0] or schedule[1]):
+                is_created = await self._create_for_schedule(job, attempt, guard)
+            elif self.runner is None or job.writer is not None:
+                write = attempt.write(connection.new_row_version())
+                is_created = await job.commit(connection, attempt.head, write)
+                self._poll_soon()
             else:
                 is_created = await self.runner.create(attempt)
             if is_created:
@@ -191,14 +193,14 @@ class JobStore:
         self._poll_soon()
         return head
 
-    async def _create_for_schedule(self, job: NewJob, schedule: Row) -> bool:
+    async def _create_for_schedule(self, job: NewJob, attempt: NewJob, schedule: Row) -> bool:
         """Store a job whose id a schedule may be about to use. As the schedule's row guards all
         jobs with such ids, only one of the two writes is applied.
         """
-        write = job.write(self.connection.new_row_version())
-        puts = [(write.key, job.head.packed()), *write.puts]
+        write = attempt.write(self.connection.new_row_version())
+        puts = [(write.key, attempt.head.packed()), *write.puts]
         guarded = Write(schedule.key, schedule.stamp, write.stamp, schedule.value, puts)
-        is_created = await self.connection.write(guarded)
+        is_created = await job.commit(self.connection, attempt.head, guarded)
         self._poll_soon()
         return is_created
 

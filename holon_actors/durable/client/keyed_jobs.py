@@ -61,7 +61,8 @@ class KeyedSubmits:
                 if options.if_queued == "skip":
                     return queued.head
                 _replace(queued, job, now, options)
-                if await connection.write(queued.write(connection.new_row_version())):
+                write = queued.write(connection.new_row_version())
+                if await job.commit(connection, queued.head, write):
                     return queued.head
                 continue
             attempt = job.attempt()
@@ -70,7 +71,8 @@ class KeyedSubmits:
             write = attempt.write(connection.new_row_version())
             puts = [(write.key, attempt.head.packed()), *write.puts]
             expected = ABSENT if row is None else row.stamp
-            if await connection.write(Write(key, expected, write.stamp, pack(job.head.id), puts)):
+            guarded = Write(key, expected, write.stamp, pack(job.head.id), puts)
+            if await job.commit(connection, attempt.head, guarded):
                 return attempt.head
             (own,) = await connection.get([write.key])
             if own is not None:  # as above, and another job has followed it

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
@@ -14,6 +15,7 @@ from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.serving.catalog import Catalog
 from holon_actors.serving.errors import KeyReused
+from holon_actors.storage.store import Write
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import require
 
@@ -33,11 +35,17 @@ class NewJob(JobRows):
     def __init__(self, head: Head, given: JobInput) -> None:
         super().__init__(head)
         self.given = given
+        # Commits the write that stores the job, or gives its input to the job with another `Head`.
+        self.writer: Callable[[Head, Write], Awaitable[bool]] | None = None
         self.put(keys.job_input(head.id), given.packed())
 
     def attempt(self) -> NewJob:
         """Return a copy, for one attempt to store the job."""
         return NewJob(replace(self.head), self.given)
+
+    def commit(self, connection: StoreConnection, head: Head, write: Write) -> Awaitable[bool]:
+        """Commit a write for this submit. `head` is the job that the submit then returns."""
+        return connection.write(write) if self.writer is None else self.writer(head, write)
 
     def schedule(self, now: float, *, delay_s: float = 0.0, timeout_s: float | None = None) -> None:
         """Set the job's times. Its timeout counts from the end of its delay."""

@@ -123,9 +123,10 @@ class Selections:
                         applied = await write_resumes(self._connection, plans)
                 for plan, is_applied in zip(plans, applied, strict=True):
                     if is_applied:
-                        resumed = [job.head for generation in plan for job in generation]
-                        changed += sum(head.nonce in found.jobs for head in resumed)
-                        report(resumed[0].id, None)
+                        heads = (job.head for generation in plan for job in generation)
+                        for head in (each for each in heads if each.nonce in found.jobs):
+                            report(head.id, None)
+                            changed += 1
                     else:
                         conflicts.append(plan[0][0].head.nonce)
                 self._on_change()

@@ -3,7 +3,7 @@
     j ID h | i | o | r SEQ | v SEQ    a job: its row, input, outcome, records, large results
     j ID hs | p | s LAST              its output and progress, see `output_rows`
     m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones,
-                                      d its children
+                                      d its children, s the receipts of `flows.submit`
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
     f FLOW VERSION PRIORITY TIME ID   those of them that continue while their flow is suspended
     t ID                              those of them that are being stopped
@@ -162,6 +162,11 @@ def event_key(job_id: str, nonce: bytes, name: str, key: str | None) -> bytes:
 def children(job_id: str, nonce: bytes) -> bytes:
     """Return the prefix of the rows that name a job's children. The nonce of one follows it."""
     return inbox(job_id, nonce) + b"d"
+
+
+def receipt(job_id: str, nonce: bytes, step_key: str) -> bytes:
+    """Return the key of the row that names the job that a call of `flows.submit` has stored."""
+    return inbox(job_id, nonce) + b"s" + text(step_key)
 
 
 def invalid_events(job_id: str, nonce: bytes) -> bytes:
