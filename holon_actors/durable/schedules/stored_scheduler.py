@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.durable.claiming import Capacity, Leases
@@ -64,7 +64,7 @@ class _Firing:
     schedule: schedule_rows.StoredSchedule
     flow: Flow[Any, Any]
     waits_since: int | None = None  # the creation of its last job, if that holds it up
-    plan: Plan = Plan(0)
+    plan: Plan = field(init=False)
 
 
 class StoredScheduler:
