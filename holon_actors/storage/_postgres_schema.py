@@ -10,7 +10,18 @@ from __future__ import annotations
 from holon_actors.storage._store_threads import FORMAT_SINCE
 from holon_actors.storage.store import FORMAT
 
-__all__ = ["COMMIT", "CREATE_FUNCTIONS", "CREATE_TABLES", "INSPECT", "READ", "READ_FORMAT"]
+__all__ = [
+    "COMMIT",
+    "CREATE_FUNCTIONS",
+    "CREATE_TABLES",
+    "IDENTITY",
+    "INSPECT",
+    "READ",
+    "READ_FORMAT",
+    "SIZES",
+    "SWAP_FORMAT",
+    "TOTALS",
+]
 
 # A changed function needs a new number, as engines of two versions may share a store.
 READ = "SELECT * FROM holon_read_1($1, $2, $3, $4)"
@@ -22,6 +33,20 @@ SELECT pg_is_in_recovery(), to_regclass('holon_format') IS NOT NULL,
     to_regproc('holon_read_1') IS NOT NULL AND to_regproc('holon_commit_1') IS NOT NULL
 """
 READ_FORMAT = "SELECT format, since_version FROM holon_format"
+
+# For a copy of the store.
+IDENTITY = """
+SELECT concat_ws(
+    ' ', date_part('epoch', pg_postmaster_start_time()), current_database(),
+    'holon_rows'::regclass::oid)
+"""
+TOTALS = "SELECT count(*), coalesce(sum(stamp % $1::bigint), 0)::bigint FROM holon_rows"
+SIZES = "SELECT octet_length(value) FROM holon_rows WHERE key >= $1 ORDER BY key LIMIT $2"
+SWAP_FORMAT = """
+UPDATE holon_format SET format = $1::bigint, since_version = $2
+WHERE format = $3::bigint AND since_version = $4
+    AND set_config('synchronous_commit', 'on', true) IS NOT NULL
+"""
 
 # Most rows are short-lived, so vacuum runs early and fast, and pages have room for updates.
 CREATE_TABLES = f"""

@@ -15,12 +15,15 @@ import weakref
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from holon_actors.errors import ConfigError
+from holon_actors.storage.copy_support import INCOMPLETE, CopyQueries
 from holon_actors.storage.store import FORMAT, Range, Snapshot, StoreFailure, Write
 
 __all__ = ["FORMAT_SINCE", "TIMEOUT_S", "Connection", "ThreadedStore", "check_format"]
+
+T = TypeVar("T")
 
 FORMAT_SINCE = "0.2.0"  # the first version of Holon that reads `FORMAT`
 TIMEOUT_S = 10.0  # without progress, after which an operation fails
@@ -30,16 +33,22 @@ _HEAD_START_S = 0.003  # for which the caller of a large commit leaves the GIL t
 _CLOSE_S = 0.5  # the longest wait for a thread to end
 
 
-def check_format(store: str, found: int, since: str) -> None:
+def check_format(store: str, found: int, since: str, *, is_copy_target: bool = False) -> None:
     """Raise `ConfigError` if a store has a format that this version cannot read."""
-    if found > FORMAT:
+    if found == INCOMPLETE:
+        if not is_copy_target:
+            raise ConfigError(
+                f"the store {store} is an incomplete copy: wait for `holon store copy`, or if that "
+                "has stopped, run it again with --restart"
+            )
+    elif found > FORMAT:
         raise ConfigError(
             f"the store {store} has format {found}, which needs Holon {since} or newer: this "
             f"version reads format {FORMAT}"
         )
 
 
-class Connection(Protocol):
+class Connection(CopyQueries, Protocol):
     """A blocking connection. Its methods raise the errors of `Store`, and it is closed after any
     error.
     """
@@ -102,6 +111,11 @@ class ThreadedStore:
             is_waiting.wait(_HEAD_START_S)
         applied: Sequence[bool] = await future
         return applied
+
+    async def query(self, run: Callable[[CopyQueries], T]) -> T:
+        """See `CopyableStore.query`."""
+        result: T = await self._submit("writer", run)
+        return result
 
     def close(self) -> None:
         """See `Store.close`."""

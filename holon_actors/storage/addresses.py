@@ -22,9 +22,12 @@ _SCHEME = re.compile(r"\s*([A-Za-z][\w+.-]*:/+|(?:sqlite|postgres|postgresql|fil
 _CREDENTIALS = re.compile(r"^[^/]*:.*@|(^|[\s;?&])(host|dbname|user|password)\s*=", re.IGNORECASE)
 
 
-def store_at(address: str | os.PathLike[str] | Store, *, create: bool = True) -> Store:
+def store_at(
+    address: str | os.PathLike[str] | Store, *, create: bool = True, is_copy_target: bool = False
+) -> Store:
     """Return the store at an address, without connecting to it. Without `create`, a store that does
-    not exist is an error of its first operation. Raises `ConfigError` and `MissingExtra`.
+    not exist is an error of its first operation. So is an incomplete copy, without
+    `is_copy_target`. Raises `ConfigError` and `MissingExtra`.
     """
     if not isinstance(address, str | os.PathLike):
         if not all(hasattr(address, name) for name in ("name", "read", "commit", "close")):
@@ -33,13 +36,14 @@ def store_at(address: str | os.PathLike[str] | Store, *, create: bool = True) ->
         return address
     text = os.fsdecode(address)
     if text.startswith(_POSTGRES):
-        return _postgres_store(text, create)
+        return _postgres_store(text, create, is_copy_target)
     path = _path_of(text)
     if path == ":memory:":
         return MemoryStore(LoopClock())
     from holon_actors.storage.sqlite_store import SqliteStore  # noqa: PLC0415 - Python may lack it
 
-    return SqliteStore(Path(os.path.expanduser(path)), create=create)  # noqa: PTH111 - never raises
+    file = Path(os.path.expanduser(path))  # noqa: PTH111 - never raises
+    return SqliteStore(file, create=create, is_copy_target=is_copy_target)
 
 
 def address_of(store: Store) -> Callable[[], str] | None:
@@ -75,9 +79,9 @@ def _path_of(address: str) -> str:
     return address
 
 
-def _postgres_store(url: str, create: bool) -> Store:
+def _postgres_store(url: str, create: bool, is_copy_target: bool = False) -> Store:
     if find_spec("psycopg") is None:
         raise MissingExtra("postgres", "a store in PostgreSQL")
     from holon_actors.storage.postgres_store import PostgresStore  # noqa: PLC0415 - an extra
 
-    return PostgresStore(url, create=create)
+    return PostgresStore(url, create=create, is_copy_target=is_copy_target)

@@ -24,6 +24,7 @@ from psycopg.pq.abc import PGresult
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage import _postgres_schema as schema
 from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore, check_format
+from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.store import Range, Row, Snapshot, StoreFailure, Write
 
 __all__ = ["PostgresStore"]
@@ -32,6 +33,7 @@ _VERSION_MIN = 12
 _STATEMENT_BYTES_MAX = 64 * 1024 * 1024  # a larger batch is split: a message has at most 1 GB
 _BYTES_PER_S = 4 * 1024 * 1024  # the slowest rate at which a working server stores a statement
 _POLL_MS = 200
+_TOTALS_S = 3_600.0  # for a statement that reads all rows
 _BYTEA, _BIGINT = 17, 20  # the ids of these types
 _NULL = struct.pack("!i", -1)
 _COUNTED = 2  # the kind of a range; 0 is forwards, and 1 in reverse
@@ -51,14 +53,14 @@ _REFUSED = re.compile(
 
 
 class PostgresStore(ThreadedStore):
-    """The store in the database at a URL. Without `create`, its tables have to exist. Raises
-    `ConfigError` for an invalid URL.
+    """The store in the database at a URL. Without `create`, its tables have to exist. Only with
+    `is_copy_target` may it be an incomplete copy. Raises `ConfigError` for an invalid URL.
     """
 
-    def __init__(self, url: str, *, create: bool = True) -> None:
+    def __init__(self, url: str, *, create: bool = True, is_copy_target: bool = False) -> None:
         options = _options_of(url)
         name = _without_password(url)
-        connect = partial(_Connection, name, options, create)
+        connect = partial(_Connection, name, options, create, is_copy_target=is_copy_target)
         super().__init__(name, connect, close_before_fork=False)
         self.address = lambda: url  # a function, so that no dump of attributes shows the password
 
@@ -115,9 +117,16 @@ class _Connection:
     """See `Connection`."""
 
     def __init__(
-        self, name: str, options: _Options, create: bool, is_closing: Callable[[], bool]
+        self,
+        name: str,
+        options: _Options,
+        create: bool,
+        is_closing: Callable[[], bool],
+        *,
+        is_copy_target: bool = False,
     ) -> None:
         self._name = name
+        self._is_copy_target = is_copy_target
         self._is_closing = is_closing
         failed = None
         try:
@@ -156,11 +165,7 @@ class _Connection:
         if is_standby:  # its rows may be out of date
             raise StoreFailure("it is a standby server, not the primary")
         if has_format:
-            found = self._execute(schema.READ_FORMAT)
-            if found.ntuples != 1:
-                raise ConfigError(f"the store {self._name} is damaged: it has no format number")
-            number, since = _cells(found, 0)
-            check_format(self._name, int(number), since.decode())
+            check_format(self._name, *self.read_format(), is_copy_target=self._is_copy_target)
         if has_format and has_rows:
             return "" if has_functions else schema.CREATE_FUNCTIONS
         if not create:
@@ -204,12 +209,36 @@ class _Connection:
                 kept += [key for key, _ in write.puts if flag == "t"]
         return [applied[write.key] for write in writes]
 
+    def identity(self) -> str:
+        return _cells(self._execute(schema.IDENTITY), 0)[0].decode()
+
+    def totals(self) -> Totals:
+        found = self._execute(schema.TOTALS, STAMP_MODULUS.to_bytes(8), timeout_s=_TOTALS_S)
+        return Totals(*map(int.from_bytes, _cells(found, 0)))
+
+    def value_sizes(self, start: bytes, limit: int) -> list[int]:
+        found = self._execute(schema.SIZES, start, limit.to_bytes(8))
+        return [int.from_bytes(_cells(found, at)[0]) for at in range(found.ntuples)]
+
+    def read_format(self) -> Format:
+        found = self._execute(schema.READ_FORMAT)
+        if found.ntuples != 1:
+            raise ConfigError(f"the store {self._name} is damaged: it has no format number")
+        number, since = _cells(found, 0)
+        return Format(int(number), since.decode())
+
+    def swap_format(self, expected: Format, new: Format) -> Format:
+        pairs = [(each.number.to_bytes(8), each.since.encode()) for each in (new, expected)]
+        self._execute(schema.SWAP_FORMAT, *pairs[0], *pairs[1])
+        return self.read_format()
+
     def _execute(
         self,
         statement: str,
         *parameters: bytes,
         ignored: tuple[str, ...] = (),
         on_sent: Callable[[], None] = lambda: None,
+        timeout_s: float | None = None,
     ) -> Any:
         """Run one transaction, and return its last result, or None after an `ignored` error.
         Parameters and their results are binary.
@@ -217,7 +246,7 @@ class _Connection:
         ends = time.monotonic() + TIMEOUT_S
         while True:
             try:
-                return self._round_trip(statement, list(parameters), on_sent)
+                return self._round_trip(statement, list(parameters), on_sent, timeout_s)
             except psycopg.Error as error:
                 failed = _Failed("", str(error))
             except _Failed as error:
@@ -228,7 +257,11 @@ class _Connection:
                 raise self._error(failed)
 
     def _round_trip(
-        self, statement: str, parameters: list[bytes], on_sent: Callable[[], None]
+        self,
+        statement: str,
+        parameters: list[bytes],
+        on_sent: Callable[[], None],
+        timeout_s: float | None,
     ) -> PGresult:
         libpq = self._libpq
         if parameters:
@@ -239,7 +272,7 @@ class _Connection:
         while libpq.flush():
             self._wait(select.POLLIN | select.POLLOUT, TIMEOUT_S)
         on_sent()
-        timeout_s = TIMEOUT_S + sum(map(len, parameters)) / _BYTES_PER_S
+        timeout_s = timeout_s or TIMEOUT_S + sum(map(len, parameters)) / _BYTES_PER_S
         results: list[PGresult] = []
         try:
             while True:  # to the end, as the transaction is committed after its last result

@@ -26,6 +26,7 @@ from holon_actors.storage._store_threads import (
     ThreadedStore,
     check_format,
 )
+from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, Write
 
 __all__ = ["SqliteStore"]
@@ -82,6 +83,13 @@ ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
 _DELETE = "DELETE FROM holon_rows WHERE key IN (VALUES {rows})"
 _CLEAR = "DELETE FROM holon_rows WHERE key >= ? AND key < ?"
 
+_TOTALS = "SELECT count(*), coalesce(sum(stamp % ?), 0) FROM holon_rows"
+_SIZES = "SELECT length(value) FROM holon_rows WHERE key >= ? ORDER BY key LIMIT ?"
+_READ_FORMAT = "SELECT format, since_version FROM holon_format"
+_SWAP_FORMAT = """
+UPDATE holon_format SET format = ?, since_version = ? WHERE format = ? AND since_version = ?
+"""
+
 _READ_ONLY = "is read-only, or its directory or its -wal or -shm file is"
 # By SQLite's primary result code. A retry may help with all other errors.
 _PERMANENT = {
@@ -95,10 +103,12 @@ _PERMANENT_ERRNO = (errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno
 
 
 class SqliteStore(ThreadedStore):
-    """The store in the file `path`. Without `create`, the file has to be a store already."""
+    """The store in the file `path`. Without `create`, the file has to be a store already. Only
+    with `is_copy_target` may it be an incomplete copy.
+    """
 
-    def __init__(self, path: Path, *, create: bool = True) -> None:
-        connect = partial(_Connection, path.absolute(), create)
+    def __init__(self, path: Path, *, create: bool = True, is_copy_target: bool = False) -> None:
+        connect = partial(_Connection, path.absolute(), create, is_copy_target=is_copy_target)
         super().__init__(str(path.absolute()), connect, close_before_fork=True)
 
     def address(self) -> str:
@@ -109,8 +119,16 @@ class SqliteStore(ThreadedStore):
 class _Connection:
     """See `Connection`."""
 
-    def __init__(self, path: Path, create: bool, is_closing: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        path: Path,
+        create: bool,
+        is_closing: Callable[[], bool],
+        *,
+        is_copy_target: bool = False,
+    ) -> None:
         self._name = str(path)
+        self._is_copy_target = is_copy_target
         self._is_closing = is_closing
         self._lock_fd: int | None = None
         self._maintain_at: float | None = None
@@ -183,9 +201,9 @@ class _Connection:
                 f"{self._name} is not a Holon store: it is a SQLite database with other tables, "
                 f"such as {names[0]!r}. Give the store a file of its own"
             )
-        match self._db.execute("SELECT format, since_version FROM holon_format").fetchall():
+        match self._db.execute(_READ_FORMAT).fetchall():
             case [(int(found), str(since))]:
-                check_format(self._name, found, since)
+                check_format(self._name, found, since, is_copy_target=self._is_copy_target)
                 return True
         raise ConfigError(f"the store {self._name} is damaged: it has no format number")
 
@@ -306,6 +324,30 @@ class _Connection:
             yield
         finally:
             fcntl.flock(self._lock_fd, fcntl.LOCK_UN)
+
+    # Copying
+
+    def identity(self) -> str:
+        with self._translated():
+            state = self._path.stat()
+        return f"file {state.st_dev} {state.st_ino}"
+
+    def totals(self) -> Totals:
+        with self._translated():
+            return Totals(*self._db.execute(_TOTALS, (STAMP_MODULUS,)).fetchall()[0])
+
+    def value_sizes(self, start: bytes, limit: int) -> list[int]:
+        with self._translated():
+            return [size for (size,) in self._db.execute(_SIZES, (start, limit)).fetchall()]
+
+    def read_format(self) -> Format:
+        with self._translated():
+            return Format(*self._db.execute(_READ_FORMAT).fetchall()[0])
+
+    def swap_format(self, expected: Format, new: Format) -> Format:
+        with self._translated(), self._write_lock(TIMEOUT_S):
+            self._db.execute(_SWAP_FORMAT, (*new, *expected))
+        return self.read_format()
 
     # Maintenance
 

@@ -1,0 +1,227 @@
+"""Copies a whole store into an empty one, and verifies the copy.
+
+Until the copy is verified, the target has a format number that every release of Holon rejects. Rows
+keep their stamps, so the totals of both stores at the end show any write that came in between.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Literal, TypeVar
+
+from holon_actors.durable.claiming import is_gone
+from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.errors import StoreUnavailable
+from holon_actors.durable.rows import Peers, keys
+from holon_actors.errors import ConfigError, HolonError
+from holon_actors.storage.copy_support import INCOMPLETE, CopyableStore, CopyQueries, Format, Totals
+from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
+from holon_actors.util.wire_names import wire_named
+
+__all__ = ["CopyFailed", "CopyReport", "StoreCopy"]
+
+T = TypeVar("T")
+OnProgress = Callable[[Literal["copying", "verifying"], int, int], None]  # rows done, and all
+
+_PAGE_ROWS = 2_000
+_PAGE_BYTES = 4 << 20
+_END = b"\xff" * 8  # behind all keys
+
+
+@wire_named("holon.CopyFailed")
+class CopyFailed(HolonError, RuntimeError):
+    """The copy of a store differs from its source."""
+
+
+@dataclass(frozen=True, slots=True)
+class CopyReport:
+    """A verified copy. The addresses have no password."""
+
+    source: str
+    target: str
+    rows: int
+    bytes: int  # of keys and values
+
+
+class _Side:
+    """The source or the target. Operations are retried for `timeout_s`."""
+
+    def __init__(self, store: CopyableStore, timeout_s: float) -> None:
+        self.name = store.name
+        self._store = store
+        self._timeout_s = timeout_s
+
+    async def _retried(self, operation: Callable[[], Awaitable[T]]) -> T:
+        loop = asyncio.get_running_loop()
+        deadline = None
+        while True:
+            try:
+                return await operation()
+            except StoreFailure as error:
+                deadline = deadline or loop.time() + self._timeout_s
+                if loop.time() >= deadline:
+                    raise StoreUnavailable(self.name, str(error)) from None
+            await asyncio.sleep(POLL_S)
+
+    async def query(self, run: Callable[[CopyQueries], T]) -> T:
+        return await self._retried(partial(self._store.query, run))
+
+    async def read(self, wanted: Range) -> Snapshot:
+        return await self._retried(partial(self._store.read, [wanted]))
+
+    async def commit(self, writes: Sequence[Write]) -> None:
+        await self._retried(partial(self._store.commit, writes))
+
+    async def totals(self) -> Totals:
+        return await self.query(lambda on: on.totals())
+
+    async def has_rows(self) -> bool:
+        return bool(await self.query(lambda on: on.value_sizes(b"", 1)))
+
+    async def swap_format(self, expected: Format, new: Format) -> bool:
+        return await self.query(lambda on: on.swap_format(expected, new)) == new
+
+    async def pages(self) -> AsyncIterator[Sequence[Row]]:
+        """Yield all rows in pages of a bounded size."""
+        start = b""
+        while sizes := await self._sizes_from(start):
+            for limit in _page_lengths(sizes):
+                (rows,) = (await self.read(Range(start, _END, limit))).rows
+                if not rows:
+                    return
+                start = rows[-1].key + b"\x00"
+                yield rows
+
+    async def _sizes_from(self, start: bytes) -> list[int]:
+        return await self.query(lambda on: on.value_sizes(start, _PAGE_ROWS))
+
+
+def _page_lengths(sizes: Sequence[int]) -> Iterator[int]:
+    """Split values into pages. Only a page with one value exceeds the limit."""
+    length = page_bytes = 0
+    for size in sizes:
+        if length and page_bytes + size > _PAGE_BYTES:
+            yield length
+            length = page_bytes = 0
+        length += 1
+        page_bytes += size
+    yield length
+
+
+class StoreCopy:
+    """One copy. The target has to be opened with `is_copy_target`. With `restart`, an incomplete
+    copy in it is replaced. A store that fails is retried for `timeout_s`.
+    """
+
+    def __init__(
+        self,
+        source: CopyableStore,
+        target: CopyableStore,
+        *,
+        timeout_s: float,
+        restart: bool = False,
+        on_progress: OnProgress = lambda phase, done, total: None,
+    ) -> None:
+        self.is_incomplete = False  # the target may have been left as an incomplete copy
+        self._source = _Side(source, timeout_s)
+        self._target = _Side(target, timeout_s)
+        self._restart = restart
+        self._on_progress = on_progress
+        # Releases that know no copies show this text as the version that the store needs.
+        nonce = StoreConnection(target).new_row_version()
+        self._mark = Format(INCOMPLETE, f"(none: it is the incomplete copy {nonce:x})")
+
+    async def run(self) -> CopyReport:
+        """Copy and verify. Raises `ConfigError` if the stores cannot be used for that, `CopyFailed`
+        and `StoreUnavailable`.
+        """
+        source = self._source
+        target = self._target
+        identity = await source.query(lambda on: on.identity())
+        await self._check_no_engine()
+        if await target.query(lambda on: on.identity()) == identity:
+            raise ConfigError(f"the source and the target are the same store, {source.name}")
+        source_format = await source.query(lambda on: on.read_format())
+        totals = await source.totals()
+        await self._reserve_target()
+        copied_bytes = await self._copy(totals.rows)
+        is_equal = await self._verify(totals.rows)
+        if await source.totals() != totals:
+            raise CopyFailed(
+                f"the source {source.name} was written during the copy: stop its engines and clients"
+            )
+        if not is_equal or await target.totals() != totals:
+            raise CopyFailed(
+                f"the target {target.name} differs from the source: another process has written to"
+                " one of them"
+            )
+        if not await target.swap_format(self._mark, source_format):
+            raise CopyFailed(f"another copy has taken over the target {target.name}")
+        self.is_incomplete = False
+        return CopyReport(source.name, target.name, totals.rows, copied_bytes)
+
+    async def _check_no_engine(self) -> None:
+        snapshot = await self._source.read(keys.under(keys.LEASES))
+        for lease in Peers.of(snapshot.rows[0], snapshot.now).leases:
+            if not (lease.process and is_gone(lease.process)):
+                process = f" (process {lease.process[1]})" if lease.process else ""
+                raise ConfigError(
+                    f"the source {self._source.name} has the running engine {lease.engine}{process}:"
+                    f" stop it. If it has crashed, its lease expires within {lease.lease_s:g} s"
+                )
+
+    async def _reserve_target(self) -> None:
+        """Mark the target as an incomplete copy, and leave it without rows."""
+        target = self._target
+        found = await target.query(lambda on: on.read_format())
+        is_copy = found.number == INCOMPLETE
+        if is_copy and not self._restart:
+            raise ConfigError(
+                f"the target {target.name} is an incomplete copy: unless that copy is still running,"
+                " replace it with --restart"
+            )
+        not_empty = ConfigError(f"the target {target.name} is not empty: copy into a new store")
+        if not is_copy and await target.has_rows():
+            raise not_empty
+        self.is_incomplete = True
+        try:
+            is_marked = await target.swap_format(found, self._mark)
+        except ConfigError:  # such as a missing privilege
+            self.is_incomplete = is_copy
+            raise
+        if not is_marked:
+            self.is_incomplete = False
+            raise ConfigError(f"another copy into {target.name} has just started")
+        if is_copy:
+            async for first, *others in target.pages():
+                deletes = [row.key for row in others]
+                await target.commit([Write(first.key, first.stamp, 1, None, deletes=deletes)])
+        elif await target.has_rows():  # a client was faster, and `restart` must not delete its rows
+            self.is_incomplete = not await target.swap_format(self._mark, found)
+            raise not_empty
+
+    async def _copy(self, total: int) -> int:
+        """Write all rows. Returns the number of their bytes."""
+        done = copied_bytes = 0
+        async for rows in self._source.pages():
+            await self._target.commit(
+                [Write(row.key, ABSENT, row.stamp, row.value) for row in rows]
+            )
+            done += len(rows)
+            copied_bytes += sum(len(row.key) + len(row.value) for row in rows)
+            self._on_progress("copying", done, total)
+        return copied_bytes
+
+    async def _verify(self, total: int) -> bool:
+        """Return whether the target has each row of the source."""
+        done = 0
+        async for rows in self._source.pages():
+            wanted = Range(rows[0].key, rows[-1].key + b"\x00", len(rows))
+            if (await self._target.read(wanted)).rows[0] != rows:
+                return False
+            done += len(rows)
+            self._on_progress("verifying", done, total)
+        return True

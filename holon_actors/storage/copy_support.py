@@ -1,0 +1,63 @@
+"""What a copy of a whole store needs of SQLite and PostgreSQL, beyond the interface of a store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple, Protocol, TypeVar, runtime_checkable
+
+from holon_actors.storage.store import Store
+
+__all__ = ["INCOMPLETE", "STAMP_MODULUS", "CopyQueries", "CopyableStore", "Format", "Totals"]
+
+T = TypeVar("T")
+
+# The format number of the target until a copy is verified. Every release rejects such a store.
+INCOMPLETE = 999_999
+STAMP_MODULUS = 2_147_483_647  # so that the sum of all stamps fits into 64 bits
+
+
+class Format(NamedTuple):
+    """The row of the table `holon_format`."""
+
+    number: int
+    since: str
+
+
+class Totals(NamedTuple):
+    """A summary of all rows at one moment. As stamps are random, any write changes it."""
+
+    rows: int
+    stamps: int  # their sum, each modulo `STAMP_MODULUS`
+
+
+class CopyQueries(Protocol):
+    """The queries of a copy, on a blocking connection."""
+
+    def identity(self) -> str:
+        """Return what is equal for all addresses of this store, and differs for any other."""
+        ...
+
+    def totals(self) -> Totals:
+        """Return the summary of all rows."""
+        ...
+
+    def value_sizes(self, start: bytes, limit: int) -> list[int]:
+        """Return the sizes of the first values from the key `start` on, without loading them."""
+        ...
+
+    def read_format(self) -> Format:
+        """Return the store's format."""
+        ...
+
+    def swap_format(self, expected: Format, new: Format) -> Format:
+        """Durably replace the format if it is `expected`. Returns the format afterwards."""
+        ...
+
+
+@runtime_checkable
+class CopyableStore(Store, Protocol):
+    """A store that can be the source or the target of a copy."""
+
+    async def query(self, run: Callable[[CopyQueries], T]) -> T:
+        """Run a query, after the commits so far. Raises the errors of `Store`."""
+        ...
