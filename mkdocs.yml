@@ -48,6 +48,7 @@ nav:
   - Build:
       - HTTP and gRPC: serving.md
       - Building an API: api.md
+      - Headers and cookies: responses.md
       - Kafka: kafka.md
       - Redis: redis.md
       - Coordinators and workers: cluster.md
@@ -60,6 +61,11 @@ nav:
       - Undoing an order: compensation.md
       - Limiting each tenant: tenants.md
       - Running jobs in order: ordering.md
+      - Retrying after a 429: retry-after.md
+      - Showing a job's progress: progress.md
+      - Streaming a job's output: streaming.md
+      - Managing many jobs: managing-jobs.md
+      - Schedules for customers: customer-schedules.md
       - Debugging: debugging.md
       - Simulation: simulation.md
   - Operate:
@@ -67,6 +73,8 @@ nav:
       - Upgrading: upgrading.md
       - Security: security.md
       - Observability: observability.md
+      - Logging: logging.md
+      - Tracing: tracing.md
       - Dashboard: dashboard.md
       - Operating the store: store.md
       - Operating Raft: raft-operation.md

@@ -1,12 +1,13 @@
 """The part of the table that is about durable jobs and entities."""
 
-from benchmarks.units import PERCENT, SECONDS, THOUSANDS_PER_S
+from benchmarks.units import COMMITS, MILLISECONDS, PERCENT, SECONDS, THOUSANDS_PER_S
 from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
 DBOS = "DBOS, async"
 DBOS_SYNC = "DBOS, threads"
 BARE = "bare commits"
 FEW_KEYS = "ten keys"
+FEW_JOBS = "1,000 jobs"
 WORKER = "durable_steps"
 
 
@@ -79,6 +80,36 @@ def _claiming(store: str, title: str) -> tuple[Work, ...]:
     )
 
 
+def _lists(store: str, title: str) -> tuple[Work, ...]:
+    needs = ("postgres",) if store == "postgres" else ()
+
+    def entrant(size: int, system: str = OURS) -> Entrant:
+        return Entrant(
+            system=system,
+            worker="durable_lists",
+            size=size,
+            options=needs,
+            timeout_s=1_800.0,  # most of it fills the store
+        )
+
+    return (
+        Work(
+            name=f"submit-many-{store}",
+            title=f"Submitting 10,000 jobs: {title}",
+            unit=COMMITS,
+            entrants=(entrant(10_000),),
+            targets=(Absolute(bound=20),),
+        ),
+        Work(
+            name=f"tag-page-{store}",
+            title=f"A tag's page among 1,000,000 jobs: {title}",
+            unit=MILLISECONDS,
+            entrants=(entrant(1_000_000), entrant(1_000, FEW_JOBS)),
+            targets=(Relative(factor=0.8, peers=(FEW_JOBS,)),),
+        ),
+    )
+
+
 DURABLE_WORKS = (
     _steps("sqlite", "SQLite, one job", 1, 2.0),
     _steps("sqlite", "SQLite, 64 jobs", 64, 10.0),
@@ -86,6 +117,8 @@ DURABLE_WORKS = (
     _steps("postgres", "PostgreSQL, 64 jobs", 64, 10.0),
     *_claiming("sqlite", "SQLite"),
     *_claiming("postgres", "PostgreSQL"),
+    *_lists("sqlite", "SQLite"),
+    *_lists("postgres", "PostgreSQL"),
     _changes("sqlite-1-1", "SQLite, one caller", 0.4),
     _changes("sqlite-64-64", "SQLite, 64 keys", 4.0),
     _changes("sqlite-1-64", "SQLite, one hot key", 2.0),

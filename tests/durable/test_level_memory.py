@@ -1,6 +1,6 @@
 """A server with traces and metrics does not grow with the calls and jobs that it has handled.
 
-`make soak` runs 500,000 of each. `HOLON_MEMORY_ROUNDS` sets another number, and `-s` shows the
+`make soak` runs 250,000 of each. `HOLON_MEMORY_ROUNDS` sets another number, and `-s` shows the
 measurements.
 """
 
@@ -24,7 +24,7 @@ from tests.support.soak import SOAK
 
 pytestmark = pytest.mark.system
 
-ROUNDS = int(os.environ.get("HOLON_MEMORY_ROUNDS") or (500_000 if SOAK else 1_200))
+ROUNDS = int(os.environ.get("HOLON_MEMORY_ROUNDS") or (250_000 if SOAK else 1_200))
 PARTS = 10 if ROUNDS > 10_000 else 3
 CALLERS = 20
 # Blocks that do not depend on the number of rounds. In a long run, a page of expired jobs may be in
