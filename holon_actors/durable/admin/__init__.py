@@ -13,18 +13,27 @@ from holon_actors.durable.admin.entity_queries import (
     TypeInfo,
 )
 from holon_actors.durable.admin.job_checks import CheckReport, JobProblem, check_jobs
+from holon_actors.durable.admin.job_reports import plain_input, plain_progress, plain_value
 from holon_actors.durable.admin.job_search import Search, find_jobs
+from holon_actors.durable.admin.job_selections import (
+    Resumed,
+    check_resumable,
+    resume_selected,
+    selected_by,
+)
 from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
 from holon_actors.durable.admin.job_views import COUNT_MAX, json_text
 from holon_actors.durable.admin.message_drops import Dropped, MessageNotFound, drop_messages
 from holon_actors.durable.admin.plain_values import Plain, plain_result
 from holon_actors.durable.admin.secret_flows import record_secret_flows
+from holon_actors.durable.admin.store_copy import CopyReport, StoreCopy
 from holon_actors.durable.entities import JsonMessage, allow_classes_of
 
 __all__ = [
     "COUNT_MAX",
     "FILTERS",
     "CheckReport",
+    "CopyReport",
     "Crash",
     "CrashStore",
     "CrashingConnection",
@@ -38,21 +47,29 @@ __all__ = [
     "JsonMessage",
     "MessageNotFound",
     "Plain",
+    "Resumed",
     "Search",
     "StateProblem",
     "StateReport",
+    "StoreCopy",
     "TypeInfo",
     "Window",
     "allow_classes_of",
     "check_jobs",
+    "check_resumable",
     "dead_letters",
     "drop_messages",
     "entity_queries",
     "find_jobs",
     "job_views",
     "json_text",
+    "plain_input",
+    "plain_progress",
     "plain_result",
+    "plain_value",
     "read_timeline",
     "record_secret_flows",
     "replay_dead_letters",
+    "resume_selected",
+    "selected_by",
 ]

@@ -13,6 +13,7 @@ from holon_actors.durable.claiming.limits import PATIENCE_S, Limits
 from holon_actors.durable.claiming.next_jobs import NextJobs
 from holon_actors.durable.claiming.owned_jobs import Claim
 from holon_actors.durable.claiming.polling import Poller
+from holon_actors.durable.claiming.processes import is_gone
 from holon_actors.durable.claiming.reservations import Reservations
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.stopping_jobs import StoppingJobs
@@ -39,4 +40,5 @@ __all__ = [
     "Takeover",
     "Timers",
     "UnknownChildren",
+    "is_gone",
 ]
