@@ -1,19 +1,17 @@
 """Finds the jobs of a store, a page at a time. The rows that a page reads do not depend on how many
 jobs are stored.
 
-Without an id prefix, the store's lists by status and flow give the newest jobs. With one,
-jobs come in the order of their ids. No index has both, so a search by both reads the lists if they
-are short, and otherwise tests a limited number of ids for each page.
+Without an id prefix, the store's lists give the newest jobs. With one, jobs come in the order of
+their ids. No index has both, so a search by a prefix and a filter reads the lists if they are
+short, and otherwise tests a limited number of ids for each page.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from heapq import merge
-from itertools import islice
 
-from holon_actors.durable.client import JobStore
+from holon_actors.durable.client import JobFilter, JobStore, position_of
 from holon_actors.durable.rows import Head, keys, unpack
 from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range
@@ -34,12 +32,18 @@ class Search:
     flow: str | None = None
     after: bytes = b""
     limit: int = 50
+    key: str | None = None
+    tag: str | None = None
+
+    @property
+    def filter(self) -> JobFilter:
+        """All conditions but the prefix."""
+        statuses = STATUSES if self.status is None else [self.status]
+        return JobFilter(statuses, self.flow, self.key, self.tag)
 
     def matches(self, head: Head) -> bool:
         """Return whether a job is one of those."""
-        has_status = self.status in (None, head.status)
-        has_flow = self.flow in (None, head.flow)
-        return has_status and has_flow and head.id.startswith(self.prefix)
+        return self.filter.matches(head) and head.id.startswith(self.prefix)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +60,7 @@ async def find_jobs(jobs: JobStore, search: Search) -> Found:
     if not search.prefix:
         return await _newest(jobs, search)
     found = None
-    if search.status is not None or search.flow is not None:
+    if search.filter != JobFilter():
         found = await _by_id_in_lists(jobs, search)
     found = found or await _by_id(jobs, search)
     # A long id is shortened in its key, so its job could be on any page.
@@ -65,32 +69,17 @@ async def find_jobs(jobs: JobStore, search: Search) -> Found:
     return Found(exact + others, found.next, found.is_partial)
 
 
-async def _lists(jobs: JobStore, search: Search) -> list[bytes]:
-    statuses = STATUSES if search.status is None else [search.status]
-    if search.flow is None:
-        return await jobs.lists(statuses)
-    return [keys.listed(status, search.flow) for status in statuses]
-
-
 async def _newest(jobs: JobStore, search: Search) -> Found:
-    prefixes = await _lists(jobs, search)
-    after = search.after
-    limit = search.limit
-    ranges = [Range(p, p + after if after else keys.after(p), limit + 1, True) for p in prefixes]
-    lists = [
-        [(row.key[len(prefix) :], row.value) for row in rows]
-        for prefix, rows in zip(prefixes, (await jobs.connection.read(ranges)).rows, strict=True)
-    ]
-    found = islice(merge(*lists, reverse=True), limit + 1)
-    return await _page(jobs, [(place, unpack(value)[0]) for place, value in found], search)
+    heads = await jobs.listed.newest(search.limit + 1, search.filter, search.after)
+    if len(heads) <= search.limit:
+        return Found(heads)
+    last = heads[search.limit - 1]
+    return Found(heads[: search.limit], position_of(last.created_at, last.id))
 
 
 async def _by_id_in_lists(jobs: JobStore, search: Search) -> Found | None:
     """Return the page, or None if the lists are too long."""
-    if search.flow is None and search.status is not None:
-        prefixes = [keys.listed(search.status)]
-    else:
-        prefixes = await _lists(jobs, search)
+    prefixes = await jobs.listed.prefixes(search.filter)
     ranges = [keys.under(prefix, LISTED_MAX + 1) for prefix in prefixes]
     if sum((await jobs.connection.read([], ranges)).counts) > LISTED_MAX:
         return None
@@ -132,4 +121,4 @@ async def _heads(jobs: JobStore, ids: Sequence[str], search: Search) -> list[Hea
     """Return those of these jobs that still exist, and still match."""
     rows = await jobs.connection.get([keys.head(each) for each in ids])
     heads = (Head.of(row.value) for row in rows if row is not None)
-    return [head for head in heads if search.matches(head) and not head.is_being_deleted]
+    return [head for head in heads if search.matches(head)]

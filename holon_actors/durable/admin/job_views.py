@@ -8,9 +8,9 @@ from dataclasses import asdict
 from typing import Any
 
 from holon_actors.durable.admin.dead_letters import count_dead_letters
+from holon_actors.durable.admin.job_reports import plain_input, plain_progress, plain_value
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
-from holon_actors.durable.admin.secret_flows import read_secret_flows, shown_input
 from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
 from holon_actors.durable.codec import error_traceback
 from holon_actors.durable.entities import Hosts
@@ -18,7 +18,6 @@ from holon_actors.durable.rows import (
     SCHEDULING,
     Event,
     Head,
-    JobInput,
     Lease,
     Outcome,
     Peers,
@@ -28,6 +27,7 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Row
+from holon_actors.util.progress_values import shown_progress
 
 __all__ = [
     "COUNT_MAX",
@@ -36,8 +36,10 @@ __all__ = [
     "flows",
     "job_values",
     "json_text",
+    "output",
     "schedules",
     "step_details",
+    "summaries",
     "summary",
     "summary_of",
 ]
@@ -49,13 +51,15 @@ _RECENT_S = 900.0  # for which a failed job needs attention
 _EVENTS_SHOWN = 20
 _ERROR_MAX = 300  # characters, in a list
 _VALUE_MAX = 100_000  # characters
+_OUTPUT_PAGE = 100  # values
+_OUTPUT_MAX = 2_000  # characters of each
 
 
-def json_text(value: Any) -> str:
+def json_text(value: Any, longest: int = _VALUE_MAX) -> str:
     """Return a value as JSON text. A browser would round large numbers, and reject NaN."""
     text = json.dumps(value, indent=2, ensure_ascii=False, default=repr)
-    left_out = len(text) - _VALUE_MAX
-    return text if left_out <= 0 else f"{text[:_VALUE_MAX]}\n... and {left_out:,} more characters"
+    left_out = len(text) - longest
+    return text if left_out <= 0 else f"{text[:longest]}\n... and {left_out:,} more characters"
 
 
 def summary_of(head: Head) -> dict[str, Any]:
@@ -63,6 +67,8 @@ def summary_of(head: Head) -> dict[str, Any]:
     return {
         "id": head.id,
         "flow": head.flow,
+        "key": head.key,
+        "tags": head.tags or [],
         "status": head.status,
         "stopping": None if head.status in FINISHED else head.stopping,
         "steps_done": head.steps_done,
@@ -74,9 +80,21 @@ def summary_of(head: Head) -> dict[str, Any]:
     }
 
 
+async def summaries(
+    jobs: JobStore, heads: Sequence[Head], *, with_values: bool
+) -> list[dict[str, Any]]:
+    """Return jobs for a list. `with_values`, those that have reported progress have it."""
+    found = [summary_of(head) for head in heads]
+    if with_values:
+        reported = await plain_progress(jobs, [head.id for head in heads])
+        for each, value in zip(found, reported, strict=True):
+            each["progress"] = None if value is None else asdict(shown_progress(value))
+    return found
+
+
 async def summary(jobs: JobStore) -> dict[str, Any]:
-    """Return the numbers of jobs, engines and dead letters, the newest paused jobs, and for each
-    flow the newest job that has failed recently.
+    """Return the numbers of jobs, engines and dead letters, the suspended flows, the newest
+    paused jobs, and for each flow the newest job that has failed recently.
     """
     counted = [keys.under(keys.listed(status), COUNT_MAX) for status in STATUSES]
     snapshot = await jobs.connection.read([keys.under(keys.LEASES)], counted)
@@ -87,15 +105,17 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
     recent = {head.flow: head for head in reversed(failed) if (head.stopped_at or 0) > since}
     peers = Peers.of(snapshot.rows[0], snapshot.now)
     queued = await _firsts(jobs, await jobs.lists(["queued"]))
+    suspended = await jobs.suspended()
     return {
         "counts": counts,
         "count_max": COUNT_MAX,
         "paused": [summary_of(head) for head in paused.heads],
         "failed": [summary_of(head) for head in recent.values()],
+        "suspended": suspended,
         "unclaimed": [
             {"flow": head.flow, "reason": reason}
             for head in queued
-            if (reason := peers.why_queued(head))
+            if head.flow not in suspended and (reason := peers.why_queued(head))
         ],
         "engines": len(peers.leases),
         "dead_letters": await count_dead_letters(jobs.connection, COUNT_MAX),
@@ -134,7 +154,8 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
     peers = Peers.of(leases, snapshot.now)
     is_queued = head.ready_at is not None or head.status == "queued"
     failures = [Outcome.of(row.value) for rows in outcome for row in rows]
-    found = summary_of(head) | {
+    (found,) = await summaries(jobs, [head], with_values=with_values)
+    found |= {
         "error": head.error,
         "traceback": "".join(error_traceback(each.data) for each in failures if each.is_error),
         "step_seq": head.step_seq,
@@ -148,7 +169,6 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
     if cancel and head.status not in FINISHED:
         found["stopping"] = head.stopping or "cancelled"
     copied = (
-        "key",
         "version",
         "priority",
         "caller",
@@ -172,16 +192,30 @@ def _events(rows: Sequence[Row], *, with_values: bool) -> list[dict[str, Any]]:
 
 async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     """Return the input of a job, and its result if it is done."""
-    wanted = [keys.head(job_id), keys.job_input(job_id), keys.outcome(job_id)]
-    head, given, outcome_row = await jobs.connection.get(wanted)
+    head, outcome_row = await jobs.connection.get([keys.head(job_id), keys.outcome(job_id)])
     found = {}
-    if head is not None and given is not None:
-        secret_flows = await read_secret_flows(jobs.connection)
-        shown = shown_input(JobInput.of(given.value).value, Head.of(head.value).flow, secret_flows)
-        found["input"] = json_text(shown.value)
+    if head is not None:
+        found["input"] = json_text(await plain_input(jobs, job_id, Head.of(head.value).flow))
     if outcome_row is not None and not (outcome := Outcome.of(outcome_row.value)).is_error:
         found["result"] = json_text(plain_of(outcome.data).value)
     return found
+
+
+async def output(jobs: JobStore, job_id: str, after: int | None) -> dict[str, Any]:
+    """Return the values behind an id, or the last ones. `earlier` and `later` are the `after` of
+    the adjacent pages. Raises `JobNotFound`.
+    """
+    if after is None:
+        found = await jobs.streams.last(job_id, _OUTPUT_PAGE, plain_value)
+    else:
+        found = await jobs.streams.page(job_id, after, _OUTPUT_PAGE + 1, plain_value)
+    shown = found[:_OUTPUT_PAGE]
+    skipped = shown[0].id - 1 if shown else 0
+    return {
+        "outputs": [asdict(each) | {"value": json_text(each.value, _OUTPUT_MAX)} for each in shown],
+        "earlier": max(skipped - _OUTPUT_PAGE, 0) if skipped else None,
+        "later": shown[-1].id if len(found) > len(shown) else None,
+    }
 
 
 async def step_details(

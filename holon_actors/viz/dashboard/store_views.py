@@ -15,9 +15,9 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
+from holon_actors.durable import StoreUnavailable
 from holon_actors.durable.admin import (
     FILTERS,
-    Search,
     Window,
     find_jobs,
     job_views,
@@ -26,9 +26,9 @@ from holon_actors.durable.admin import (
 )
 from holon_actors.durable.client import JobStore, check_id, needs_force
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
-from holon_actors.viz.dashboard import store_entities
+from holon_actors.viz.dashboard import store_entities, store_selections
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
 
 __all__ = ["api", "check_store"]
@@ -84,17 +84,25 @@ class _Views:
 
     async def carry_out(self, request: Request) -> Data:
         advice = ". The command may have taken effect."
+        if store_selections.is_command(request.body):  # each of its batches has a time limit
+            work = partial(store_selections.carry_out, self._jobs, request.body)
+            return await self._respond(work, advice, limit_s=None)
         return await self._respond(lambda: _carry_out(self._jobs, request.body), advice)
 
-    async def _respond(self, work: Callable[[], Awaitable[Data]], advice: str = "") -> Data:
+    async def _respond(
+        self,
+        work: Callable[[], Awaitable[Data]],
+        advice: str = "",
+        limit_s: float | None = _REQUEST_S,
+    ) -> Data:
         try:
             about = {"store": self.name, "now": await _time_of(self._store)}
         except (StoreFailure, ConfigError) as error:
             return {"store": self.name, "unreachable": str(error)}
         try:
-            async with asyncio.timeout(_REQUEST_S):
+            async with asyncio.timeout(limit_s):
                 return about | await work()
-        except TimeoutError:
+        except (TimeoutError, StoreUnavailable):
             reason = self._jobs.connection.failure or f"no response within {_REQUEST_S:g} s"
             return about | {"unreachable": reason + advice}
         except (HolonError, CodecError, ValueError) as error:
@@ -118,15 +126,14 @@ def _one_of(query: Query, name: str, allowed: tuple[str, ...]) -> str | None:
     return text
 
 
-async def _jobs(jobs: JobStore, query: Query, _: bool) -> Data:
+async def _jobs(jobs: JobStore, query: Query, with_values: bool) -> Data:
     try:
         after = bytes.fromhex(query.get("after", ""))
     except ValueError:
         raise ValueError(f"{query['after']!r} is not a page of jobs") from None
-    status, flow = _one_of(query, "status", STATUSES), query.get("flow") or None
-    found = await find_jobs(jobs, Search(query.get("prefix", ""), status, flow, after))
+    found = await find_jobs(jobs, store_selections.search_of(query, after))
     return {
-        "jobs": [job_views.summary_of(head) for head in found.heads],
+        "jobs": await job_views.summaries(jobs, found.heads, with_values=with_values),
         "next": found.next and found.next.hex(),
         "is_partial": found.is_partial,
     }
@@ -143,6 +150,12 @@ async def _job(jobs: JobStore, query: Query, with_values: bool) -> Data:
 
 async def _values(jobs: JobStore, query: Query, with_values: bool) -> Data:
     return await job_views.job_values(jobs, query.get("id", "")) if with_values else {}
+
+
+async def _output(jobs: JobStore, query: Query, with_values: bool) -> Data:
+    if not with_values:
+        raise ValueError("output is shown only with control rights")
+    return await job_views.output(jobs, query.get("id", ""), _number(query, "after"))
 
 
 async def _step(jobs: JobStore, query: Query, with_values: bool) -> Data:
@@ -171,6 +184,7 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
     "jobs": _jobs,
     "job": _job,
     "values": _values,
+    "output": _output,
     "step": _step,
     "engines": lambda jobs, *_: job_views.engines(jobs),
     "schedules": lambda jobs, *_: job_views.schedules(jobs),

@@ -56,11 +56,11 @@ class Control extends EventTarget {
     this.check();
   }
 
-  confirm(verb, path, text) {
+  confirm(verb, path, text, yes = verb) {
     const dialog = find("confirm-dialog");
     find("confirm-title").textContent = `${verb} ${path}?`;
     find("confirm-text").textContent = text;
-    find("confirm-yes").textContent = verb;
+    find("confirm-yes").textContent = yes;
     dialog.returnValue = "no";
     dialog.showModal();
     return new Promise((resolve) => {

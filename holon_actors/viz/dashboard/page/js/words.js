@@ -47,6 +47,12 @@ export function uncolored(text) {
   return text.replace(/\x1b\[[\d;]*[A-Za-z]/g, "");
 }
 
+// Text with escapes for control characters, which are invisible or reorder the text around them.
+export function visible(text) {
+  const escape = (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return text.replace(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, escape);
+}
+
 // The last line of a text. Of a traceback it is that of the exception, which notes may follow.
 export function errorIn(text) {
   const lines = text.trimEnd().split("\n").map((line) => line.replace(/^ +\| /, "")); // in a group

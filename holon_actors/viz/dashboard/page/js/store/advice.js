@@ -46,6 +46,11 @@ export function alerts({ durable }) {
     const title = `Jobs of ${flow} are queued, and no engine can run them`;
     found.push({ level: "warn", title, text: reason, href: jobsHref({ status: "queued", flow }) });
   }
+  for (const flow of durable.suspended) {
+    const text = "No engine starts its jobs until you run holon jobs unsuspend.";
+    const to = jobsHref({ status: "queued", flow });
+    found.push({ level: "warn", title: `Flow ${flow} is suspended`, text, href: to });
+  }
   if (letters) {
     found.push({
       level: "warn",

@@ -107,7 +107,8 @@ function button(verb, id, onclick, kind) {
   return h("button", { type: "button", class: kind, "data-key": `${verb} ${id}`, onclick }, verb);
 }
 
-async function send(command) {
+// Returns the response, with an `error` if the command has failed.
+export async function send(command) {
   const response = await post("store/command", command).catch(({ message }) => ({
     error: message,
   }));

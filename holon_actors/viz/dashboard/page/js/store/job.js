@@ -9,10 +9,12 @@ import { count, duration } from "../words.js";
 import { adviceFor } from "./advice.js";
 import { Commands } from "./commands.js";
 import { Live, show } from "./live.js";
-import { choice, jobBadge, jobHref, jobLink, jobsHref } from "./parts.js";
-import { quiet, rowsOf, searchField, value } from "./parts.js";
+import { OutputPanel } from "./output.js";
+import { choice, jobBadge, jobHref, jobLink, jobsHref, keyLink } from "./parts.js";
+import { progressOf, quiet, rowsOf, searchField, tagLinks, value } from "./parts.js";
 import { Timeline } from "./timeline.js";
 
+const LOCKED = "They are shown only with control rights, and so are progress and output.";
 const FILTERS = [
   ["", "All steps"],
   ["failed", "Failed"],
@@ -50,13 +52,17 @@ export function renderJob(element, { id, start, end, only, name }) {
       valuesOf = job.status;
       showValues(values, id).catch(() => (valuesOf = null));
     }
-    return [factsOf(job, data.now), ...problemOf(job)];
+    const progress = job.progress && h("p", { class: "store-job-progress" }, progressOf(job));
+    return [factsOf(job, data.now), progress, ...problemOf(job)];
   }
   const live = new Live(about, "job", paint, 1).start({ id, ...query });
   for (const each of panels) each.hidden = true;
   const heading = ["Job ", h("code", { class: "store-id" }, id)];
   element.append(panel(heading, buttons, commands.status, about), ...panels);
+  const output = control.allowed ? new OutputPanel(id) : null;
+  if (output) panels[0].before(output.element);
   return () => {
+    output?.stop();
     live.stop();
     commands.close();
   };
@@ -76,7 +82,8 @@ function factsOf(job, now) {
     ["Continues", when(job.wake_at)],
     ["Times out", isFinished ? null : when(job.deadline)],
     ["Expires", when(job.expires_at)],
-    ["Key", job.key],
+    ["Key", keyLink(job.key)],
+    ["Tags", tagLinks(job.tags)],
     ["Priority", job.priority || null],
     ["Engine", job.engine && link("#/store/engines", h("code", {}, job.engine))],
     ["Parent", job.parent && jobLink(job.parent)],
@@ -121,7 +128,7 @@ function eventsOf(job) {
 }
 
 async function showValues(container, id) {
-  if (!control.allowed) return show(container, quiet("They are shown only with control rights."));
+  if (!control.allowed) return show(container, quiet(LOCKED));
   const { input, result, unreachable } = await get("store/values", { id });
   if (unreachable) throw new Error(unreachable);
   const parts = Object.entries({ Input: input, Result: result }).filter(([, text]) => text);

@@ -76,6 +76,7 @@ function patch(old, next) {
       else if (value === null) old.removeAttribute(name);
       else old.setAttribute(name, value);
     }
+    if (old.type === "checkbox") old.checked = next.checked;
     patchChildren(old, [...next.childNodes]);
   }
 }

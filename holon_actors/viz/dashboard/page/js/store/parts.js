@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { href } from "../router.js";
 import { table } from "../tables.js";
 import { badge, block, link } from "../widgets.js";
-import { count } from "../words.js";
+import { count, visible } from "../words.js";
 
 const TYPING_MS = 200;
 const INLINE_MAX = 80; // characters
@@ -20,6 +20,29 @@ export function entityLink(type, key, text = `${type} ${key}`) {
 export function jobBadge({ status, stopping }) {
   if (stopping) return badge(stopping === "timeout" ? "timing out" : "cancelling", "warn");
   return badge(status, status === "running" ? "busy" : undefined);
+}
+
+export function keyLink(key) {
+  return key ? link(jobsHref({ key }), h("code", {}, visible(key))) : null;
+}
+
+export function tagLinks(tags) {
+  const links = tags.map((tag) => link(jobsHref({ tag }), visible(tag)));
+  return tags.length ? h("span", { class: "store-tags" }, links) : null;
+}
+
+// A bar with its numbers and its message, or only text. It is missing without control rights.
+export function progressOf({ id, progress }) {
+  if (!progress) return null;
+  const { fraction, amount, text } = progress;
+  const label = `Progress of job ${id}`;
+  return h(
+    "span",
+    { class: "store-progress" },
+    fraction === null ? null : h("progress", { max: 1, value: fraction, "aria-label": label }),
+    amount ? h("span", {}, amount) : null,
+    text ? h("span", { class: amount && "quiet" }, visible(text.replace(/\s+/g, " "))) : null,
+  );
 }
 
 // The store stops counting at `most`.
@@ -38,7 +61,8 @@ export function rowsOf(caption, columns, rows, empty) {
   const described = columns.map((each) => (Array.isArray(each) ? each : [each]));
   table(container, caption, described, rows);
   for (const cell of container.querySelectorAll("td")) {
-    if (cell.textContent) cell.dataset.label = described[cell.cellIndex][0];
+    const hasContent = cell.textContent || cell.querySelector("input");
+    if (hasContent) cell.dataset.label = described[cell.cellIndex][0];
   }
   return container;
 }
